@@ -29,8 +29,8 @@ export async function linked({ clients }: DemoCluster): Promise<void> {
       return group.leader !== null && peers.every((peer) => peer.connected && peer.streams > 0);
     };
     // The agent may be restarting.
-    const look = () => isLinked().catch(() => false);
-    await until(look, `the links of ${host}`, { withinMs: 300_000, everyMs: 50 });
+    const poll = () => isLinked().catch(() => false);
+    await until(poll, `the links of ${host}`, { withinMs: 300_000, everyMs: 50 });
   }
 }
 

@@ -12,7 +12,7 @@ import { memoryGuest } from '../src/hypervisors/memory-guest.ts';
 import { createPageSet, createTracker } from '../src/native.ts';
 import type { DirtyScan, DirtyTracker, DirtyTrackingBackend } from '../src/ports/memory.ts';
 import { assert } from '../src/util/assert.ts';
-import { promised } from '../src/util/promised.ts';
+import { toPromise } from '../src/util/promised.ts';
 import { formatBytes } from '../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from './document.ts';
 import { benchDocument, formatFigure } from './harness.ts';
@@ -60,8 +60,10 @@ async function runDirtyTrackingBench(options: BenchRunOptions): Promise<BenchDoc
     for (const [backend, samples] of figures) {
       const one = await measure(backend, plan);
       samples.push(one);
-      const told = Object.entries(one).map(([name, value]) => `${name} ${formatFigure(value)}`);
-      options.onProgress(`${backend} run ${run + 1}: ${told.join(', ')}`);
+      const formattedFigures = Object.entries(one).map(
+        ([name, value]) => `${name} ${formatFigure(value)}`,
+      );
+      options.onProgress(`${backend} run ${run + 1}: ${formattedFigures.join(', ')}`);
     }
   }
   const results = [...figures].flatMap(([backend, samples]) => resultsOf(backend, plan, samples));
@@ -75,7 +77,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
   try {
     assert(guest instanceof NativeMemoryGuest, 'a memory guest has a process to ask');
     // A paused guest writes only the pages that the benchmark asks for.
-    await promised<void>((done) => guest.pause(done));
+    await toPromise<void>((done) => guest.pause(done));
     const region = mapGuestMemory(guest.process);
     const { pid, address } = guest.process;
     const tracker = createTracker({ backend, pid, address: BigInt(address), region });
@@ -86,7 +88,7 @@ async function measure(backend: DirtyTrackingBackend, plan: Plan): Promise<Figur
       region.close();
     }
   } finally {
-    await promised<void>((done) => guest.kill(done));
+    await toPromise<void>((done) => guest.kill(done));
     rmSync(dataDir, { recursive: true, force: true });
   }
 }
@@ -104,7 +106,7 @@ async function measureTracker(
   let start = 0;
   const write = (count: number) => writePages(guest, start, stride, count);
   const scanMs = async (): Promise<number> =>
-    (await promised<DirtyScan>((done) => tracker.scan(found, 'running', done))).elapsedUs / 1000;
+    (await toPromise<DirtyScan>((done) => tracker.scan(found, 'running', done))).elapsedUs / 1000;
   /** Checks that the scans found exactly the pages of the latest `write`. */
   const check = (count: number): void => {
     let seen = 0;
@@ -197,7 +199,7 @@ async function writePages(
   count: number,
 ): Promise<number> {
   const command = `write ${start} ${stride} ${count}`;
-  const answer = await promised<{ elapsedNs: number }>((done) =>
+  const answer = await toPromise<{ elapsedNs: number }>((done) =>
     guest.control.ask(command, writtenSchema, done),
   );
   return answer.elapsedNs;

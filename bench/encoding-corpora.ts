@@ -25,13 +25,13 @@ export function corpora(bytes: number): readonly Corpus[] {
     { name: 'random', pages: noise },
     {
       name: 'text',
-      pages: filled(
+      pages: fillFromFiles(
         bytes,
         files.filter((path) => TEXTS.test(path)),
         readFileSync,
       ),
     },
-    { name: 'binaries', pages: filled(bytes, programs(files), readFileSync) },
+    { name: 'binaries', pages: fillFromFiles(bytes, programs(files), readFileSync) },
     { name: 'compressed media', pages: compressed(bytes, files) },
   ];
 }
@@ -43,26 +43,26 @@ function programs(files: readonly string[]): readonly string[] {
 /** Images and archives from this machine, followed by its gzipped programs if there are too few. */
 function compressed(bytes: number, files: readonly string[]): Uint8Array {
   const real = files.filter((path) => COMPRESSED.test(path));
-  return filled(bytes, [...real, ...programs(files)], (path) =>
+  return fillFromFiles(bytes, [...real, ...programs(files)], (path) =>
     COMPRESSED.test(path) ? readFileSync(path) : gzipSync(readFileSync(path), { level: 6 }),
   );
 }
 
 /** Concatenates the files, and starts over if they do not fill `bytes`. */
-function filled(
+function fillFromFiles(
   bytes: number,
   paths: readonly string[],
   read: (path: string) => Buffer,
 ): Uint8Array {
-  const made = Buffer.alloc(bytes);
+  const buffer = Buffer.alloc(bytes);
   for (let at = 0, index = 0; at < bytes; index += 1) {
-    at += read(paths[index % paths.length] ?? '').copy(made, at);
+    at += read(paths[index % paths.length] ?? '').copy(buffer, at);
   }
-  return made;
+  return buffer;
 }
 
 /** Every `nth` MiB of an image, for codecs that are slow. */
-export function sampled(image: Uint8Array, nth: number): Uint8Array {
+export function sampleImage(image: Uint8Array, nth: number): Uint8Array {
   const step = 2 ** 20;
   const parts: Uint8Array[] = [];
   for (let at = 0; at < image.length; at += nth * step) parts.push(image.subarray(at, at + step));

@@ -16,11 +16,11 @@ import type { CodecPolicy } from '../src/ports/transport.ts';
 import { assert } from '../src/util/assert.ts';
 import { formatBytes, parseBytes } from '../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from './document.ts';
-import { type Corpus, corpora, sampled } from './encoding-corpora.ts';
+import { type Corpus, corpora, sampleImage } from './encoding-corpora.ts';
 import { benchDocument, formatFigure, sideResult } from './harness.ts';
 import { type ImageKind, memoryImage } from './memory-images.ts';
-import { killVms } from './migration/vm-folder.ts';
-import { chosen } from './settings.ts';
+import { killVms } from './migration/vm-directory.ts';
+import { resolveSettings } from './settings.ts';
 import { atLeast, atMost, median, pairwise } from './statistics.ts';
 
 const DEFAULTS = {
@@ -36,7 +36,7 @@ const DEFAULTS = {
 
 type Settings = Readonly<Record<keyof typeof DEFAULTS.whole, string>>;
 
-interface Way {
+interface CodecVariant {
   readonly name: string;
   readonly policy: CodecPolicy;
   readonly wireBytesPerSec: number;
@@ -48,18 +48,18 @@ const PAGE_BYTES = 4096;
 const MB = 1e6;
 
 /** The pipeline on the `wan` profile comes first. */
-const OURS: Way = {
+const OURS: CodecVariant = {
   name: 'the pipeline at 100 Mbit/s',
   policy: { kind: 'adaptive' },
   wireBytesPerSec: WAN_BYTES_PER_SEC,
 };
-const RAW: Way = { name: 'raw pages', policy: { kind: 'raw' }, wireBytesPerSec: 0 };
-const WAYS: readonly Way[] = [
+const RAW: CodecVariant = { name: 'raw pages', policy: { kind: 'raw' }, wireBytesPerSec: 0 };
+const CODEC_VARIANTS: readonly CodecVariant[] = [
   OURS,
   { name: 'the pipeline at 1 Gbit/s', policy: { kind: 'adaptive' }, wireBytesPerSec: 1e9 / 8 },
   RAW,
-  fixed('lz4', 1),
-  ...[1, 3, 6, 9].map((level) => fixed('zstd', level)),
+  fixedCodecVariant('lz4', 1),
+  ...[1, 3, 6, 9].map((level) => fixedCodecVariant('zstd', level)),
 ];
 
 const REDUCTION_MIN = 0.75;
@@ -77,29 +77,32 @@ export const encodingBench: Bench = {
   run: runEncodingBench,
 };
 
-function fixed(codec: 'lz4' | 'zstd', level: number): Way {
+function fixedCodecVariant(codec: 'lz4' | 'zstd', level: number): CodecVariant {
   return { name: `${codec} ${level}`, policy: { kind: 'fixed', codec, level }, wireBytesPerSec: 0 };
 }
 
 async function runEncodingBench(options: BenchRunOptions): Promise<BenchDocument> {
-  const settings: Settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
+  const settings: Settings = resolveSettings(
+    DEFAULTS[options.quick ? 'quick' : 'whole'],
+    options.settings,
+  );
   const results: BenchResult[] = [];
   for (const corpus of corpora(parseBytes(settings.size))) {
     results.push(...measureCorpus(corpus, settings, options, 'content'));
     if (corpus.name === 'random') results.push(measureFingerprint(corpus, settings, options));
   }
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-encoding-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-encoding-'));
   const remove = (): void => {
-    killVms(folder);
-    rmSync(folder, { recursive: true, force: true });
+    killVms(directory);
+    rmSync(directory, { recursive: true, force: true });
   };
   await cleanedUp(remove, async () => {
     const memoryBytes = parseBytes(settings.memory);
     for (const kind of settings.images.split(',').filter((each) => each !== '')) {
-      const image = await memoryImage({ folder, kind: kind as ImageKind, memoryBytes });
+      const image = await memoryImage({ directory, kind: kind as ImageKind, memoryBytes });
       const nth = Number(settings.every);
       const name = `Linux guest ${formatBytes(memoryBytes)}, ${kind}, 1 of ${nth} MiB`;
-      const corpus = { name, pages: sampled(image, nth) };
+      const corpus = { name, pages: sampleImage(image, nth) };
       results.push(...measureCorpus(corpus, settings, options, 'image'));
       results.push(measureFingerprint(corpus, settings, options));
     }
@@ -113,9 +116,9 @@ function measureCorpus(
   { quick, onProgress }: BenchRunOptions,
   of: 'content' | 'image',
 ): BenchResult[] {
-  const samples = WAYS.map((): EncodedSample[] => []);
+  const samples = CODEC_VARIANTS.map((): EncodedSample[] => []);
   for (let run = 0; run < Number(settings.repetitions); run += 1) {
-    for (const [index, { policy, wireBytesPerSec }] of WAYS.entries()) {
+    for (const [index, { policy, wireBytesPerSec }] of CODEC_VARIANTS.entries()) {
       const options = { pages, policy, chunkBytes: CHUNK_BYTES, wireBytesPerSec };
       samples[index]?.push(encodeSample(options));
     }
@@ -123,7 +126,7 @@ function measureCorpus(
   const result = (what: string, unit: string, higher: boolean, figure: Figure): BenchResult => {
     const [ours = [], ...others] = samples.map((each) => each.map(figure));
     const peers = others.map((theirs, index) =>
-      pairwise(WAYS[index + 1]?.name ?? '', ours, theirs),
+      pairwise(CODEC_VARIANTS[index + 1]?.name ?? '', ours, theirs),
     );
     return sideResult(`${name}: ${what}`, unit, higher, ours, peers);
   };

@@ -19,7 +19,7 @@ import type { LoadPlan } from './wan/guest-load.ts';
 export type ImageKind = 'idle' | 'key-value server under load' | 'compiler run';
 
 export interface ImagePlan {
-  readonly folder: string;
+  readonly directory: string;
   readonly kind: ImageKind;
   readonly memoryBytes: number;
 }
@@ -45,7 +45,11 @@ const SOURCE = [
 ].join('\n');
 
 /** Boots a VM, runs its workload, and returns a dump of its memory. The VM is then killed. */
-export async function memoryImage({ folder, kind, memoryBytes }: ImagePlan): Promise<Uint8Array> {
+export async function memoryImage({
+  directory,
+  kind,
+  memoryBytes,
+}: ImagePlan): Promise<Uint8Array> {
   const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${INSIDE_ADDRESS}`);
   const port = await freePort();
   const forward = `tcp:127.0.0.1:${port}-${INSIDE_ADDRESS}:${INSIDE_PORT}`;
@@ -60,11 +64,11 @@ export async function memoryImage({ folder, kind, memoryBytes }: ImagePlan): Pro
     memoryBytes,
   };
   const name = kind.replaceAll(' ', '-');
-  mkdirSync(join(folder, name), { recursive: true });
-  const handle = await launchVm(vm, folder, name, []);
+  mkdirSync(join(directory, name), { recursive: true });
+  const handle = await launchVm(vm, directory, name, []);
   try {
-    await work(kind, { host: '127.0.0.1', port }, join(folder, name), memoryBytes);
-    return await saved(handle, join(folder, `${name}.image`), memoryBytes);
+    await work(kind, { host: '127.0.0.1', port }, join(directory, name), memoryBytes);
+    return await saved(handle, join(directory, `${name}.image`), memoryBytes);
   } finally {
     handle.qmp.close();
     await killVm(handle.running);
@@ -77,23 +81,28 @@ async function saved({ qmp }: VmHandle, filename: string, size: number): Promise
   return readFileSync(filename);
 }
 
-type At = LoadPlan['at'];
+type GuestAddress = LoadPlan['at'];
 
-async function work(kind: ImageKind, at: At, folder: string, memoryBytes: number): Promise<void> {
+async function work(
+  kind: ImageKind,
+  at: GuestAddress,
+  directory: string,
+  memoryBytes: number,
+): Promise<void> {
   const client = await GuestClient.connect(at, BOOT_WITHIN_MS);
   try {
     if (kind === 'idle') await delay(IDLE_MS);
-    else if (kind === 'compiler run') await compile(client, folder);
-    else await serve(at, folder, memoryBytes);
+    else if (kind === 'compiler run') await compile(client, directory);
+    else await serve(at, directory, memoryBytes);
   } finally {
     client.close();
   }
 }
 
-async function serve(at: At, folder: string, memoryBytes: number): Promise<void> {
+async function serve(at: GuestAddress, directory: string, memoryBytes: number): Promise<void> {
   const load = new LoadProcess([]);
   try {
-    const versionsPath = join(folder, 'versions');
+    const versionsPath = join(directory, 'versions');
     const listPath = `${versionsPath}.files`;
     writeFileSync(versionsPath, '[]');
     const seeds = { seed: 1, imageSeed: 1 };
@@ -120,17 +129,18 @@ async function serve(at: At, folder: string, memoryBytes: number): Promise<void>
  * Copies this machine's compiler and its libraries into the guest, and starts compiling a large
  * program.
  */
-async function compile(client: GuestClient, folder: string): Promise<void> {
-  const source = join(folder, 'program.cc');
+async function compile(client: GuestClient, directory: string): Promise<void> {
+  const source = join(directory, 'program.cc');
   writeFileSync(source, SOURCE);
   const run = (command: string, ...args: readonly string[]): string =>
     execFileSync(command, args, { encoding: 'utf8' });
-  run('g++', '-std=c++17', '-E', source, '-o', join(folder, 'program.ii'));
+  run('g++', '-std=c++17', '-E', source, '-o', join(directory, 'program.ii'));
   const compiler = run('g++', '-print-prog-name=cc1plus').trim();
   const libraries = [...run('ldd', compiler).matchAll(/(\/\S+) \(0x/g)].map(
     (match) => match[1] ?? '',
   );
-  for (const path of [compiler, join(folder, 'program.ii'), ...libraries]) await send(client, path);
+  for (const path of [compiler, join(directory, 'program.ii'), ...libraries])
+    await send(client, path);
   const loader = libraries.map((path) => basename(path)).find((name) => name.startsWith('ld-'));
   assert(loader !== undefined, 'a compiler has a loader');
   const argv = [
@@ -141,8 +151,8 @@ async function compile(client: GuestClient, folder: string): Promise<void> {
   await until(
     async () => {
       const { value } = await client.ask('memory');
-      const said = /AnonPages:\s+(\d+) kB/.exec(value?.toString('latin1') ?? '')?.[1];
-      return Number(said ?? 0) * 1024 > COMPILER_BYTES_MIN;
+      const anonKib = /AnonPages:\s+(\d+) kB/.exec(value?.toString('latin1') ?? '')?.[1];
+      return Number(anonKib ?? 0) * 1024 > COMPILER_BYTES_MIN;
     },
     'the compiler works',
     { withinMs: BOOT_WITHIN_MS },

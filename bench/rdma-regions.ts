@@ -39,8 +39,8 @@ const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
 /** Transfers a region without zero pages. Fails if the two regions differ afterwards. */
 export async function runRegions(shape: RegionShape): Promise<RegionRun> {
   const { address, streams, sizeBytes, isZeroCopy } = shape;
-  const from = filled('from', sizeBytes, 1);
-  const to = filled('to', sizeBytes, 2);
+  const from = createFilledRegion('from', sizeBytes, 1);
+  const to = createFilledRegion('to', sizeBytes, 2);
   const [listening, dialling] = [createNativeBulkTransport(), createNativeBulkTransport()];
   try {
     const target = opened(listening, isZeroCopy);
@@ -84,7 +84,7 @@ export async function runRegions(shape: RegionShape): Promise<RegionRun> {
   }
 }
 
-function filled(name: string, sizeBytes: number, seed: number): NativeRegion {
+function createFilledRegion(name: string, sizeBytes: number, seed: number): NativeRegion {
   const region = createRegion({ name, sizeBytes });
   fillRegion(region, seed, 0);
   return region;

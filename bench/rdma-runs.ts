@@ -77,8 +77,8 @@ export async function runChannels(end: RdmaEnd, shape: WriteShape): Promise<Chan
 
 export async function runChannelLatency(end: RdmaEnd, bytes: number): Promise<number> {
   const args = ['latency', end.address, String(bytes), String(TURNS)];
-  const said = await output(CHANNEL_BENCH, args);
-  return z.object({ halfRoundTripUs: z.number().positive() }).parse(JSON.parse(said))
+  const outputText = await output(CHANNEL_BENCH, args);
+  return z.object({ halfRoundTripUs: z.number().positive() }).parse(JSON.parse(outputText))
     .halfRoundTripUs;
 }
 
@@ -113,14 +113,14 @@ async function perftest(
   flags: readonly string[],
   column: number,
 ): Promise<number> {
-  let said = '';
+  let output = '';
   for (let tries = 0; tries < TRIES_MAX; tries += 1) {
-    said = await perftestPair(end, program, flags).catch((error: Error) => error.message);
-    const row = /#bytes.*\n\s*(\d.*)/.exec(said)?.[1] ?? '';
+    output = await perftestPair(end, program, flags).catch((error: Error) => error.message);
+    const row = /#bytes.*\n\s*(\d.*)/.exec(output)?.[1] ?? '';
     const figure = Number(row.trim().split(/\s+/)[column]);
     if (Number.isFinite(figure) && figure > 0) return figure;
   }
-  throw new Error(`${program} measured nothing in ${TRIES_MAX} runs: ${said.slice(-500)}`);
+  throw new Error(`${program} measured nothing in ${TRIES_MAX} runs: ${output.slice(-500)}`);
 }
 
 let nextPort = 18_600 + (process.pid % 1000);

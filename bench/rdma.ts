@@ -29,7 +29,7 @@ import {
   runWriteLatency,
   type WriteShape,
 } from './rdma-runs.ts';
-import { chosen } from './settings.ts';
+import { resolveSettings } from './settings.ts';
 import { atMost } from './statistics.ts';
 
 const INFINIBAND = '/sys/class/infiniband';
@@ -72,7 +72,7 @@ export const rdmaBench: Bench = {
 };
 
 async function runRdmaBench(options: BenchRunOptions): Promise<BenchDocument> {
-  const settings = chosen<keyof typeof DEFAULTS.quick>(
+  const settings = resolveSettings<keyof typeof DEFAULTS.quick>(
     DEFAULTS[options.quick ? 'quick' : 'whole'],
     options.settings,
   );
@@ -142,11 +142,11 @@ async function measureBandwidth(plan: Plan, shape: WriteShape): Promise<readonly
     perGib('work requests', (run) => run.workRequests),
     perGib('doorbells', (run) => run.doorbells),
     perGib('completions of sends', (run) => run.completions),
-    ...(tellsSystemCalls(runs) ? [perGib('system calls', (run) => run.systemCalls)] : []),
+    ...(hasSystemCallCounts(runs) ? [perGib('system calls', (run) => run.systemCalls)] : []),
   ];
 }
 
-function tellsSystemCalls(runs: readonly ChannelRun[]): boolean {
+function hasSystemCallCounts(runs: readonly ChannelRun[]): boolean {
   return runs.every(({ systemCalls }) => systemCalls >= 0);
 }
 
@@ -167,7 +167,7 @@ function countTargets(runs: readonly ChannelRun[]): readonly Target[] {
       sum((run) => run.allocations),
     ),
     atMost('doorbells per work request', 1, sum((run) => run.doorbells) / work),
-    ...(tellsSystemCalls(runs)
+    ...(hasSystemCallCounts(runs)
       ? [
           atMost(
             'system calls per work request',
@@ -287,21 +287,21 @@ function usableEnd(): RdmaEnd {
 
 /** The index of the address's RoCE v2 GID, or null if the link is not Ethernet. */
 function gidIndexOf(device: string, port: number, address: string): number | null {
-  const folder = join(INFINIBAND, device, 'ports', String(port));
+  const directory = join(INFINIBAND, device, 'ports', String(port));
   const digits = address.split('.').map((part) => Number(part).toString(16).padStart(2, '0'));
   const tail = `${digits.slice(0, 2).join('')}:${digits.slice(2).join('')}`;
-  const isIt = (index: string): boolean => {
-    const gid = readFileSync(join(folder, 'gids', index), 'utf8').trim();
-    return gid.endsWith(`:ffff:${tail}`) && typeOf(folder, index) === 'RoCE v2';
+  const isMatchingIndex = (index: string): boolean => {
+    const gid = readFileSync(join(directory, 'gids', index), 'utf8').trim();
+    return gid.endsWith(`:ffff:${tail}`) && typeOf(directory, index) === 'RoCE v2';
   };
-  const found = readdirSync(join(folder, 'gids')).find(isIt);
+  const found = readdirSync(join(directory, 'gids')).find(isMatchingIndex);
   return found === undefined ? null : Number(found);
 }
 
 /** Reading the type of an entry that is not in use fails. */
-function typeOf(folder: string, index: string): string | null {
+function typeOf(directory: string, index: string): string | null {
   try {
-    return readFileSync(join(folder, 'gid_attrs/types', index), 'utf8').trim();
+    return readFileSync(join(directory, 'gid_attrs/types', index), 'utf8').trim();
   } catch {
     return null;
   }

@@ -3,7 +3,7 @@ import { DwcpError } from '../src/util/errors.ts';
 import type { BenchRunOptions } from './document.ts';
 
 /** Returns `defaults` overridden by `settings`. Throws on a key that `defaults` lacks. */
-export function chosen<Key extends string>(
+export function resolveSettings<Key extends string>(
   defaults: Readonly<Record<Key, string>>,
   settings: BenchRunOptions['settings'],
 ): Readonly<Record<Key, string>> {

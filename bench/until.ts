@@ -12,13 +12,13 @@ export const SELDOM: Polling = { everyMs: 200 };
 
 /** Resolves with the first truthy result of `look`, or rejects with `ERR_DWCP_TIMEOUT`. */
 export async function until<T>(
-  look: () => T | Promise<T>,
+  poll: () => T | Promise<T>,
   what: string,
   { withinMs = 120_000, everyMs = 20 }: Polling = {},
 ): Promise<Exclude<T, false | null | undefined>> {
   const endMs = performance.now() + withinMs;
   for (;;) {
-    const result = await look();
+    const result = await poll();
     if (result) return result as Exclude<T, false | null | undefined>;
     if (performance.now() > endMs) {
       throw new DwcpError('ERR_DWCP_TIMEOUT', `waited ${withinMs} ms in vain for: ${what}`);

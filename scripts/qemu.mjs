@@ -52,7 +52,7 @@ function isRecent({ version }) {
 
 function unpackedQemu(tree) {
   const libraries = ['usr/lib/x86_64-linux-gnu', 'lib/x86_64-linux-gnu']
-    .flatMap((path) => [join(tree, path), ...foldersOf(join(tree, path))])
+    .flatMap((path) => [join(tree, path), ...listDirectories(join(tree, path))])
     .filter((path) => existsSync(path));
   // The folders of firmware and network boot ROMs.
   const places = ['usr/share/qemu', 'usr/share/seabios', 'usr/lib/ipxe/qemu'];
@@ -126,7 +126,7 @@ function described(binary, env, args) {
   return { binary, version, env, args };
 }
 
-function foldersOf(path) {
+function listDirectories(path) {
   if (!existsSync(path)) return [];
   const entries = readdirSync(path, { withFileTypes: true });
   return entries.filter((entry) => entry.isDirectory()).map((entry) => join(path, entry.name));

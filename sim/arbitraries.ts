@@ -58,7 +58,7 @@ const SHORT_FAULT_MAX_US = 400_000;
  * The faults that may be aimed at a host in a critical moment. Data corruption is excluded: it
  * could hit one host after another until no quorum has intact data.
  */
-const AIMED: ReadonlySet<FaultKind> = new Set([
+const TARGETABLE_FAULT_KINDS: ReadonlySet<FaultKind> = new Set([
   ...(['crash', 'pause', 'suspend', 'partition', 'clog', 'loss', 'disk-stall'] as const),
 ]);
 /** Bit rot is left out: it needs an operator, so such a run could not be required to settle. */
@@ -244,7 +244,7 @@ function fault(
   const node = fc.integer({ min: 0, max: nodes - 1 });
   return fc.constantFrom(...kinds).chain((kind): fc.Arbitrary<Fault> => {
     const drawn = unaimed(kind);
-    if (!AIMED.has(kind)) return drawn;
+    if (!TARGETABLE_FAULT_KINDS.has(kind)) return drawn;
     return fc
       .boolean()
       .chain((aimed) => (aimed ? drawn.map((each) => ({ ...each, aimed })) : drawn));

@@ -72,6 +72,7 @@ export {
   type NetworkPlan,
 } from './world/fault-plan.ts';
 export type { Address, Reply, Request, SimHost } from './world/host.ts';
+export type { Witness } from './world/observer.ts';
 export type { Run, Scenario, Timing, Variation } from './world/scenario.ts';
 export {
   type RunConfiguration,
@@ -80,5 +81,4 @@ export {
   simulate,
 } from './world/simulate.ts';
 export type { Checker, Finding, Violation } from './world/violation.ts';
-export type { Witness } from './world/witness.ts';
 export { World, type WorldOptions } from './world/world.ts';

@@ -4,8 +4,8 @@
  */
 import { writeFileSync } from 'node:fs';
 import { DwcpError } from '../src/util/errors.ts';
-import { accept } from '../src/util/input/form.ts';
 import { path } from '../src/util/input/name.ts';
+import { validateInput } from '../src/util/input/validator.ts';
 import type { DecisionLog } from './world/decisions.ts';
 import { knownFaultKinds } from './world/fault-plan.ts';
 import type { Scenario } from './world/scenario.ts';
@@ -51,9 +51,10 @@ export function writeReplay(
   result: SimulationResult,
   { file, scenario }: { readonly file: string; readonly scenario: string | URL },
 ): void {
-  const module = scenario instanceof URL ? scenario.href : accept(path, 'scenario', scenario);
+  const module =
+    scenario instanceof URL ? scenario.href : validateInput(path, 'scenario', scenario);
   const replay = replayOf(result, { scenario: module, commit: 'unknown' });
-  writeFileSync(accept(path, 'file', file), `${JSON.stringify(replay)}\n`);
+  writeFileSync(validateInput(path, 'file', file), `${JSON.stringify(replay)}\n`);
 }
 
 function replayOf(

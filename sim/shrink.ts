@@ -54,8 +54,8 @@ export function shrink<I, O>(
   for (let before = -1; before !== faultCount(best.configuration.plan); ) {
     before = faultCount(best.configuration.plan);
     removeFaults(best.configuration.plan.faults, (faults) => failsWith({ faults }));
-    calm(() => best.configuration.plan, failsWith);
-    lessWork(() => best.configuration, fails);
+    removeBackgroundFaults(() => best.configuration.plan, failsWith);
+    shrinkWorkload(() => best.configuration, fails);
   }
   simplify(
     () => best.configuration.plan.faults,
@@ -106,7 +106,10 @@ function removeFaults(faults: readonly Fault[], fails: Attempt<readonly Fault[]>
   }
 }
 
-function calm(plan: () => FaultPlan, failsWith: Attempt<Partial<FaultPlan>>): void {
+function removeBackgroundFaults(
+  plan: () => FaultPlan,
+  failsWith: Attempt<Partial<FaultPlan>>,
+): void {
   const network = (): FaultPlan['network'] => plan().network;
   if (plan().buggify.sitePermyriad > 0) {
     failsWith({ buggify: { sitePermyriad: 0, firePermyriad: 0, disabled: [] } });
@@ -119,7 +122,10 @@ function calm(plan: () => FaultPlan, failsWith: Attempt<Partial<FaultPlan>>): vo
   }
 }
 
-function lessWork(configuration: () => RunConfiguration, fails: Attempt<RunConfiguration>): void {
+function shrinkWorkload(
+  configuration: () => RunConfiguration,
+  fails: Attempt<RunConfiguration>,
+): void {
   for (;;) {
     const { workload } = configuration();
     const operations = Math.floor(workload.operations / 2);

@@ -84,8 +84,9 @@ function* singleFaults(plan: FaultPlan, { hosts, durationUs }: Bounds): Generato
   for (let round = 0; round < tries / Math.max(1, faults.length); round += 1) {
     const atUs = Math.round(((round * GOLDEN_RATIO) % 1) * durationUs);
     for (const fault of faults) {
-      const moved = 'host' in fault ? { ...fault, atUs, host: round % hosts } : { ...fault, atUs };
-      yield { ...SLOW_PLAN, faults: [moved] };
+      const shiftedFault =
+        'host' in fault ? { ...fault, atUs, host: round % hosts } : { ...fault, atUs };
+      yield { ...SLOW_PLAN, faults: [shiftedFault] };
     }
   }
 }

@@ -11,7 +11,7 @@ import { guardModules } from './tripwires/modules.ts';
 import { guardRandomBytes } from './tripwires/random-pools.ts';
 import { guardSqlite } from './tripwires/sqlite.ts';
 
-export { callerHere } from './tripwires/callers.ts';
+export { currentCallSite } from './tripwires/callers.ts';
 export {
   type AnyFunction,
   areTripwiresActive,

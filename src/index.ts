@@ -7,7 +7,7 @@
  *   const receipt = await node.migrate(name, { to: 'host-b' }).done;
  */
 
-import { realParts } from './actors/assembly/real-parts.ts';
+import { realDependencies } from './actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from './actors/assembly/start.ts';
 import type { Agent, StartAgentOptions } from './api/agent.ts';
 import type { DwcpNode, StartNodeOptions } from './api.ts';
@@ -147,7 +147,7 @@ export type { CallOptions } from './util/open-calls.ts';
  */
 export async function startAgent(options: StartAgentOptions = {}): Promise<Agent> {
   // A program that starts only a node does not load gRPC, YAML and the metrics.
-  const { launchAgent } = await import('./agent/life/launch.ts');
+  const { launchAgent } = await import('./agent/lifecycle/launch.ts');
   return launchAgent(options, { load: async () => ({ startNode, memoryGuest, qemuGuest }) });
 }
 
@@ -156,5 +156,5 @@ export async function startAgent(options: StartAgentOptions = {}): Promise<Agent
  * and leaves nothing running.
  */
 export async function startNode(options: StartNodeOptions): Promise<DwcpNode> {
-  return startNodeFrom(options, realParts(options));
+  return startNodeFrom(options, realDependencies(options));
 }

@@ -5,7 +5,7 @@ import { MemberProcesses } from './member-processes.ts';
 const MEMBER = new URL('./agreement-member.js', import.meta.url);
 const APPLIED_WITHIN_MS = 60_000;
 
-export interface Loaded {
+export interface LoadResult {
   readonly operationsPerSec: number;
   readonly medianMs: number;
   /** The processor time of all members together, per operation. */
@@ -13,7 +13,7 @@ export interface Loaded {
 }
 
 type Members = MemberProcesses<MemberOrder, MemberAnswer>;
-type Counted = Extract<MemberAnswer, { readonly type: 'counted' }>;
+type CountAnswer = Extract<MemberAnswer, { readonly type: 'counted' }>;
 
 export class AgreementGroup {
   readonly #members: Members;
@@ -29,8 +29,8 @@ export class AgreementGroup {
     this.#bytes = members.ids.length;
   }
 
-  static async start(engine: Engine, folder: string, count: number): Promise<AgreementGroup> {
-    const members: Members = await MemberProcesses.prepare(MEMBER, folder, count, [engine]);
+  static async start(engine: Engine, directory: string, count: number): Promise<AgreementGroup> {
+    const members: Members = await MemberProcesses.prepare(MEMBER, directory, count, [engine]);
     const group = new AgreementGroup(members);
     try {
       await Promise.all(members.ids.map((id) => members.start(id)));
@@ -42,14 +42,14 @@ export class AgreementGroup {
   }
 
   /** Sends the load through a backup, then checks that every running member executed all of it. */
-  async load(load: Load): Promise<Loaded> {
+  async load(load: Load): Promise<LoadResult> {
     const before = await this.#countAll();
     const [backup = ''] = this.#backups(before);
     const loaded = await this.#members.ask(backup, { type: 'load', ...load }, 'loaded');
     const { operations, seconds, medianMs } = loaded;
     this.#operations += operations;
     this.#bytes += operations * load.valueBytes;
-    const usedUs = (all: readonly Counted[]): number =>
+    const usedUs = (all: readonly CountAnswer[]): number =>
       all.reduce((sum, each) => sum + each.processorUs, 0);
     const processorUs = (usedUs(await this.#countAll()) - usedUs(before)) / operations;
     return { operationsPerSec: operations / seconds, medianMs, processorUs };
@@ -80,16 +80,16 @@ export class AgreementGroup {
     return this.#members.alive.filter((name) => name !== this.#stopped);
   }
 
-  #backups(counts: readonly Counted[]): readonly string[] {
+  #backups(counts: readonly CountAnswer[]): readonly string[] {
     return this.#running().filter((name) => counts.every(({ leader }) => leader !== name));
   }
 
-  #countAll(): Promise<readonly Counted[]> {
+  #countAll(): Promise<readonly CountAnswer[]> {
     return Promise.all(this.#running().map((name) => this.#hasAll(name)));
   }
 
-  #hasAll(name: string): Promise<Counted> {
-    const caughtUp = async (): Promise<Counted | false> => {
+  #hasAll(name: string): Promise<CountAnswer> {
+    const caughtUp = async (): Promise<CountAnswer | false> => {
       const counted = await this.#members.ask(name, { type: 'count' }, 'counted');
       return counted.operations === this.#operations && counted.bytes === this.#bytes && counted;
     };

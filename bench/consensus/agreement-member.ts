@@ -98,7 +98,7 @@ async function load(
   };
 }
 
-async function obey(running: StandaloneMember, order: MemberOrder): Promise<MemberAnswer> {
+async function executeOrder(running: StandaloneMember, order: MemberOrder): Promise<MemberAnswer> {
   if (order.type === 'load') return load(running, order);
   const { leader } = await running.status();
   const { operations, bytes } = application;
@@ -107,4 +107,4 @@ async function obey(running: StandaloneMember, order: MemberOrder): Promise<Memb
 }
 
 const member = await start(process.argv[3] as Engine, memberPlan());
-serveOrders({ type: 'ready' }, (order: MemberOrder) => obey(member, order));
+serveOrders({ type: 'ready' }, (order: MemberOrder) => executeOrder(member, order));

@@ -6,12 +6,12 @@ import { type AddressInfo, createServer } from 'node:net';
 
 const bytes = Number(process.argv[2]);
 const server = createServer((socket) => {
-  let got = 0;
+  let receivedBytes = 0;
   socket.setNoDelay(true);
   socket.on('data', (piece) => {
-    got += piece.length;
-    if (got < bytes) return;
-    got -= bytes;
+    receivedBytes += piece.length;
+    if (receivedBytes < bytes) return;
+    receivedBytes -= bytes;
     socket.write('.');
   });
 });

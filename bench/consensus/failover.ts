@@ -13,7 +13,7 @@ import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../docu
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { atMost, median } from '../statistics.ts';
 import { RaftGroup } from './raft-group.ts';
-import { tellTargets } from './runs.ts';
+import { reportTargets } from './runs.ts';
 
 /** An election begins between half of it and this. */
 const ELECTION_MS_MAX = 300;
@@ -37,13 +37,13 @@ export async function measureFailover(
   samples: number,
   onProgress: BenchRunOptions['onProgress'],
 ): Promise<readonly BenchResult[]> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-failover-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-failover-'));
   const results: BenchResult[] = [];
   await cleanedUp(
-    () => rmSync(folder, { recursive: true, force: true, maxRetries: 10 }),
+    () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }),
     async () => {
       for (const count of counts) {
-        const group = await RaftGroup.start(join(folder, `members-${count}`), count);
+        const group = await RaftGroup.start(join(directory, `members-${count}`), count);
         await cleanedUp(
           () => group.stop(),
           async () => {
@@ -54,7 +54,7 @@ export async function measureFailover(
       }
     },
   );
-  tellTargets(results, onProgress);
+  reportTargets(results, onProgress);
   return results;
 }
 

@@ -16,8 +16,8 @@ const SYNCS = 200;
 const TRIPS = 500;
 const FASTEST = 0.1;
 
-export async function commitFloor(folder: string, bytes: number): Promise<Floor> {
-  const syncUs = quantile(syncsUs(join(folder, 'floor'), bytes), FASTEST);
+export async function commitFloor(directory: string, bytes: number): Promise<Floor> {
+  const syncUs = quantile(syncsUs(join(directory, 'floor'), bytes), FASTEST);
   const tripUs = quantile(await tripsUs(bytes), FASTEST);
   const name = `one fdatasync (${Math.round(syncUs)} us) + one round trip (${Math.round(tripUs)} us)`;
   return { name, value: syncUs + tripUs };

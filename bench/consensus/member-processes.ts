@@ -16,27 +16,27 @@ export interface MemberPlan {
   readonly dataDir: string;
 }
 
-interface Typed {
+interface TypedMessage {
   readonly type: string;
 }
 
-type Failed = { readonly type: 'failed'; readonly error: string };
-type Of<Answer, Type> = Extract<Answer, { readonly type: Type }>;
+type FailureAnswer = { readonly type: 'failed'; readonly error: string };
+type AnswerOfType<Answer, Type> = Extract<Answer, { readonly type: Type }>;
 
-export class MemberProcesses<Order extends Typed, Answer extends Typed> {
+export class MemberProcesses<Order extends TypedMessage, Answer extends TypedMessage> {
   readonly #program: URL;
   readonly #args: readonly string[];
   readonly #plans: ReadonlyMap<string, MemberPlan>;
   readonly #children = new Map<string, ChildProcess>();
 
   /** Issues the members' keys and picks their ports. No process is started yet. */
-  static async prepare<Order extends Typed, Answer extends Typed>(
+  static async prepare<Order extends TypedMessage, Answer extends TypedMessage>(
     program: URL,
-    folder: string,
+    directory: string,
     count: number,
     args: readonly string[] = [],
   ): Promise<MemberProcesses<Order, Answer>> {
-    mkdirSync(folder, { recursive: true });
+    mkdirSync(directory, { recursive: true });
     const authority = await createAuthority();
     const ports = await freePorts(count);
     // Two digits each, so that the names sort as the numbers do.
@@ -46,7 +46,7 @@ export class MemberProcesses<Order extends Typed, Answer extends Typed> {
       plans.set(id, {
         identity: await issueNode(authority, id),
         members,
-        dataDir: join(folder, id),
+        dataDir: join(directory, id),
       });
     }
     return new MemberProcesses(program, args, plans);
@@ -71,7 +71,7 @@ export class MemberProcesses<Order extends Typed, Answer extends Typed> {
   }
 
   /** Starts a member, or restarts a killed one on its data directory. */
-  start(id: string): Promise<Of<Answer, 'ready'>> {
+  start(id: string): Promise<AnswerOfType<Answer, 'ready'>> {
     const args = [JSON.stringify(this.#plans.get(id)), ...this.#args];
     const child = fork(this.#program, args, { stdio: ['ignore', 2, 2, 'ipc'] });
     this.#children.set(id, child);
@@ -82,7 +82,7 @@ export class MemberProcesses<Order extends Typed, Answer extends Typed> {
     id: string,
     order: Order,
     type: Type,
-  ): Promise<Of<Answer, Type>> {
+  ): Promise<AnswerOfType<Answer, Type>> {
     const child = this.#child(id);
     const answer = this.#answer(child, type);
     child.send(order);
@@ -113,14 +113,17 @@ export class MemberProcesses<Order extends Typed, Answer extends Typed> {
     return child;
   }
 
-  #answer<Type extends string>(child: ChildProcess, type: Type): Promise<Of<Answer, Type>> {
+  #answer<Type extends string>(
+    child: ChildProcess,
+    type: Type,
+  ): Promise<AnswerOfType<Answer, Type>> {
     return new Promise((resolve, reject) => {
       const died = (code: number | null): void => reject(new Error(`a member died (${code})`));
       child.once('exit', died);
-      child.once('message', (message: Typed) => {
+      child.once('message', (message: TypedMessage) => {
         child.off('exit', died);
-        if (message.type === type) resolve(message as Of<Answer, Type>);
-        else if (message.type === 'failed') reject(new Error((message as Failed).error));
+        if (message.type === type) resolve(message as AnswerOfType<Answer, Type>);
+        else if (message.type === 'failed') reject(new Error((message as FailureAnswer).error));
         else reject(new Error(`a member answered ${message.type} instead of ${type}`));
       });
     });
@@ -134,13 +137,15 @@ export function memberPlan(): MemberPlan {
 }
 
 /** In a member: sends `ready`, and answers every order from then on. */
-export function serveOrders<Order, Answer extends Typed>(
-  ready: NoInfer<Of<Answer, 'ready'>>,
-  obey: (order: Order) => Promise<Answer>,
+export function serveOrders<Order, Answer extends TypedMessage>(
+  ready: NoInfer<AnswerOfType<Answer, 'ready'>>,
+  executeOrder: (order: Order) => Promise<Answer>,
 ): void {
-  const send = (answer: Answer | Failed): void => void process.send?.(answer);
+  const send = (answer: Answer | FailureAnswer): void => void process.send?.(answer);
   process.on('message', (order: Order) => {
-    obey(order).then(send, (error: unknown) => send({ type: 'failed', error: String(error) }));
+    executeOrder(order).then(send, (error: unknown) =>
+      send({ type: 'failed', error: String(error) }),
+    );
   });
   send(ready);
 }

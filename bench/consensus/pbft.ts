@@ -11,9 +11,9 @@ import { faultyMax } from '../../src/protocols/consensus/quorum.ts';
 import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
 import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, pairwise } from '../statistics.ts';
-import { AgreementGroup, type Loaded } from './agreement-group.ts';
+import { AgreementGroup, type LoadResult } from './agreement-group.ts';
 import type { Engine, Load } from './agreement-member.ts';
 import { signatureFloor } from './signature-floor.ts';
 
@@ -48,7 +48,7 @@ export const pbftBench: Bench = {
     const defaults = options.quick
       ? { members: '4', inflight: '10', faulty: 'no' }
       : { members: '4,7,10', inflight: '1,10,100', faulty: 'yes' };
-    const { members, inflight, faulty } = chosen(defaults, options.settings);
+    const { members, inflight, faulty } = resolveSettings(defaults, options.settings);
     const results: BenchResult[] = [];
     for (const count of members.split(',').map(Number)) {
       const loads = inflight.split(',').map(Number);
@@ -64,16 +64,16 @@ async function measureGroups(
   withFaulty: boolean,
   options: BenchRunOptions,
 ): Promise<readonly BenchResult[]> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-pbft-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-pbft-'));
   const groups: AgreementGroup[] = [];
   const results: BenchResult[] = [];
   const clean = (): void => {
     for (const group of groups) group.stop();
-    rmSync(folder, { recursive: true, force: true, maxRetries: 10 });
+    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   };
   await cleanedUp(clean, async () => {
     const start = async (engine: Engine): Promise<AgreementGroup> => {
-      const group = await AgreementGroup.start(engine, join(folder, engine), count);
+      const group = await AgreementGroup.start(engine, join(directory, engine), count);
       groups.push(group);
       return group;
     };
@@ -110,7 +110,7 @@ async function measureCell(
 ): Promise<readonly [BenchResult, ...BenchResult[]]> {
   const { members, silent, inflight } = cell;
   const name = `${members} members, ${silent} silent, ${inflight} in flight, 1 KiB`;
-  const runs: Record<Engine, Loaded[]> = { pbft: [], raft: [] };
+  const runs: Record<Engine, LoadResult[]> = { pbft: [], raft: [] };
   const contender = (engine: Engine): Contender => ({
     name: `dwcp ${engine}`,
     run: async () => {
@@ -136,7 +136,7 @@ async function measureCell(
     peers: [contender('raft')],
     targets: ({ median }) => rateTargets(cell, median),
   });
-  const beside = (what: string, unit: string, figure: keyof Loaded): BenchResult => {
+  const beside = (what: string, unit: string, figure: keyof LoadResult): BenchResult => {
     const of = (engine: Engine): number[] => runs[engine].slice(warmups).map((run) => run[figure]);
     return sideResult(`${name}: ${what}`, unit, false, of('pbft'), [
       pairwise('dwcp raft', of('pbft'), of('raft')),

@@ -2,14 +2,17 @@
 import { generateKeyPairSync, type KeyObject, sign, verify } from 'node:crypto';
 import type { SignatureCheck } from '../../src/ports/group/signatures.ts';
 import { quorumOf } from '../../src/protocols/consensus/quorum.ts';
-import { certificateChecks, type Rules } from '../../src/protocols/pbft/certificate.ts';
-import { Gate } from '../../src/protocols/pbft/gate.ts';
+import {
+  certificateChecks,
+  type ValidationParameters,
+} from '../../src/protocols/pbft/certificate.ts';
 import { PBFT_LIMITS } from '../../src/protocols/pbft/limits.ts';
+import { SignatureVerifier } from '../../src/protocols/pbft/signature-verifier.ts';
 import { voteStatement } from '../../src/protocols/pbft/statement.ts';
 import type { Certificate } from '../../src/protocols/pbft/types.ts';
 import { ed25519, publicKeyOf, rawPublicKey } from '../../src/system/ed25519.ts';
 import { assert } from '../../src/util/assert.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, measureCase } from '../harness.ts';
 
@@ -44,11 +47,11 @@ async function measureGroup(
   assert(privateKey !== undefined, 'a group has members');
   const signatures = ed25519({ privateKey, publicKeys });
   const believe = async (checks: readonly SignatureCheck[]): Promise<void> => {
-    const valid = await promised<readonly boolean[]>((done) => signatures.verify(checks, done));
+    const valid = await toPromise<readonly boolean[]>((done) => signatures.verify(checks, done));
     assert(!valid.includes(false), 'every signature is good');
   };
   // Known signatures come again as other bytes, which the gate has to compare.
-  const gate = knowing(structuredClone(certificates.flat()));
+  const gate = verifierWithCachedChecks(structuredClone(certificates.flat()));
   const ways: Readonly<Record<string, Check>> = {
     'one by one': async (all) => {
       for (const checks of all) await believe(checks);
@@ -57,7 +60,7 @@ async function measureGroup(
     known: async (all) => {
       for (const checks of all)
         assert(
-          checks.every((check) => gate.isKnown(check)),
+          checks.every((check) => gate.isCached(check)),
           'it is known',
         );
     },
@@ -94,12 +97,16 @@ async function measureGroup(
   return results;
 }
 
-function rulesOf(members: number): Rules {
+function rulesOf(members: number): ValidationParameters {
   const { checkpointEvery, window } = PBFT_LIMITS;
   return { domain: { group: GROUP, epoch: 1 }, members, checkpointEvery, window };
 }
 
-function certificateOf(rules: Rules, keys: readonly KeyObject[], sequence: number): Certificate {
+function certificateOf(
+  rules: ValidationParameters,
+  keys: readonly KeyObject[],
+  sequence: number,
+): Certificate {
   const vote = { view: 1, sequence, digest: '2'.repeat(64) };
   const signatures = keys.slice(0, quorumOf(rules.members)).map((key, at) => {
     const statement = voteStatement(rules.domain, at + 1, 'commit', vote);
@@ -109,8 +116,8 @@ function certificateOf(rules: Rules, keys: readonly KeyObject[], sequence: numbe
 }
 
 /** The gate of a member that has checked these signatures before. */
-function knowing(checks: readonly SignatureCheck[]): Gate {
-  const gate = new Gate(0, () => {});
-  for (const check of checks) gate.remember(check);
+function verifierWithCachedChecks(checks: readonly SignatureCheck[]): SignatureVerifier {
+  const gate = new SignatureVerifier(0, () => {});
+  for (const check of checks) gate.cacheVerified(check);
   return gate;
 }

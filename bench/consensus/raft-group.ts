@@ -23,8 +23,8 @@ export class RaftGroup {
     this.#members = members;
   }
 
-  static async start(folder: string, count: number): Promise<RaftGroup> {
-    const group = new RaftGroup(await MemberProcesses.prepare(MEMBER, folder, count));
+  static async start(directory: string, count: number): Promise<RaftGroup> {
+    const group = new RaftGroup(await MemberProcesses.prepare(MEMBER, directory, count));
     try {
       await Promise.all(group.ids.map((id) => group.startMember(id)));
       await group.leader();

@@ -5,7 +5,7 @@ import type { OpenedRaftLog, RaftLogIdentity } from '../../src/protocols/raft/lo
 import type { Restored } from '../../src/protocols/raft/types.ts';
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 export const sha256: SnapshotDigest = (data) => createHash('sha256').update(data).digest('hex');
 
@@ -16,7 +16,7 @@ export function openMemberLog(
   voters: number,
 ): Promise<OpenedRaftLog> {
   const disk = new NodeDisk(dataDir);
-  return promised((done) => openRaftLog(disk, identity, initialState(voters), sha256, done));
+  return toPromise((done) => openRaftLog(disk, identity, initialState(voters), sha256, done));
 }
 
 function initialState(count: number): Restored {

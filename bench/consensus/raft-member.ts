@@ -15,8 +15,8 @@ import type { ReadGuarantee } from '../../src/protocols/raft/types.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
-import { promised } from '../../src/util/promised.ts';
-import { keyOf, type LoadFigures, type LoadPlan, madeValue, runLoad } from './kv/load.ts';
+import { toPromise } from '../../src/util/promised.ts';
+import { generateValue, keyOf, type LoadFigures, type LoadPlan, runLoad } from './kv/load.ts';
 import { serveKv } from './kv/server.ts';
 import { type AppliedCount, KvStore } from './kv/store.ts';
 import { encodePut } from './kv/wire.ts';
@@ -42,7 +42,7 @@ export type MemberAnswer =
 
 const GROUP = 'bench';
 const TIMEOUT_MS = 20_000;
-const DIAL_AGAIN_MS = 20;
+const REDIAL_MS = 20;
 
 async function runMember({ identity, members, dataDir }: MemberPlan): Promise<void> {
   const self = identity.nodeId;
@@ -74,7 +74,9 @@ async function runMember({ identity, members, dataDir }: MemberPlan): Promise<vo
   });
   await link(self, identity, members, channels, replica);
   const grpcPort = await serveKv(replica, store);
-  serveOrders({ type: 'ready', grpcPort }, (order: MemberOrder) => obey(order, replica, store));
+  serveOrders({ type: 'ready', grpcPort }, (order: MemberOrder) =>
+    executeOrder(order, replica, store),
+  );
 }
 
 /** Connects the members: the one with the lower index dials, and redials after a failure. */
@@ -104,12 +106,12 @@ async function link(
     replica.tell({ type: 'linkUp', peer: channel.peer });
   };
   const port = members[place]?.port ?? 0;
-  await promised((done) =>
+  await toPromise((done) =>
     control.listen({ host: '127.0.0.1', port }, (channel) => join(channel, () => {}), done),
   );
   const dial = (id: string, peerPort: number): void => {
     const again = (): void => {
-      setTimeout(() => dial(id, peerPort), DIAL_AGAIN_MS);
+      setTimeout(() => dial(id, peerPort), REDIAL_MS);
     };
     control.dial({ host: '127.0.0.1', port: peerPort }, id, (outcome) => {
       if (outcome.ok) join(outcome.value, again);
@@ -119,7 +121,7 @@ async function link(
   for (const { id, port: peerPort } of members.slice(place + 1)) dial(id, peerPort);
 }
 
-async function obey(
+async function executeOrder(
   order: MemberOrder,
   replica: ActorRef<ReplicaMessage>,
   store: KvStore,
@@ -129,7 +131,10 @@ async function obey(
     valueBytes: number,
     done: (error: Error | null) => void,
   ): void => {
-    const command = encodePut({ key: keyOf(operation), value: madeValue(operation, valueBytes) });
+    const command = encodePut({
+      key: keyOf(operation),
+      value: generateValue(operation, valueBytes),
+    });
     replica.tell({
       type: 'propose',
       command,
@@ -139,7 +144,7 @@ async function obey(
   };
   switch (order.type) {
     case 'status': {
-      const status = await promised<ReplicaStatus>((done) =>
+      const status = await toPromise<ReplicaStatus>((done) =>
         replica.tell({ type: 'status', done }),
       );
       return { type: 'status', status };
@@ -176,7 +181,7 @@ async function obey(
       return { type: 'probed', atMs: monotonicMs() };
     case 'transfer': {
       const startedMs = monotonicMs();
-      await promised<void>((done) =>
+      await toPromise<void>((done) =>
         replica.tell({ type: 'transferLeadership', to: order.to, done }),
       );
       return { type: 'transferred', tookMs: monotonicMs() - startedMs };

@@ -25,7 +25,13 @@ import { atLeast, atMost } from '../statistics.ts';
 import { commitFloor } from './floor.ts';
 import { LoadClient } from './kv/load-client.ts';
 import { RaftGroup } from './raft-group.ts';
-import { inTurns, type Loaded, reported, type Turns, tellTargets } from './runs.ts';
+import {
+  type LoadContender,
+  reportTargets,
+  resultOfFigure,
+  runInterleaved,
+  type Turns,
+} from './runs.ts';
 
 const KIB = 2 ** 10;
 /** etcd's group has as many, and only those are compared. */
@@ -59,32 +65,37 @@ async function runRaftBench(options: BenchRunOptions): Promise<BenchDocument> {
 }
 
 export async function measureRaft(scale: Scale): Promise<readonly BenchResult[]> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-raft-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-raft-'));
   const results: BenchResult[] = [];
   await cleanedUp(
-    () => rmSync(folder, { recursive: true, force: true, maxRetries: 10 }),
+    () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }),
     async () => {
       for (const count of scale.members) {
-        results.push(...(await measureGroup(join(folder, `members-${count}`), count, scale)));
+        results.push(...(await measureGroup(join(directory, `members-${count}`), count, scale)));
       }
     },
   );
-  tellTargets(results, scale.onProgress);
+  reportTargets(results, scale.onProgress);
   return results;
 }
 
-interface Stage {
+interface Testbed {
   readonly group: RaftGroup;
   readonly etcd: EtcdGroup | null;
   readonly client: LoadClient;
 }
 
-async function measureGroup(folder: string, count: number, scale: Scale): Promise<BenchResult[]> {
-  const group = await RaftGroup.start(join(folder, 'dwcp'), count);
+async function measureGroup(
+  directory: string,
+  count: number,
+  scale: Scale,
+): Promise<BenchResult[]> {
+  const group = await RaftGroup.start(join(directory, 'dwcp'), count);
   return cleanedUp(
     () => group.stop(),
     async () => {
-      const etcd = count === COMPARED_MEMBERS ? await EtcdGroup.start(join(folder, 'etcd')) : null;
+      const etcd =
+        count === COMPARED_MEMBERS ? await EtcdGroup.start(join(directory, 'etcd')) : null;
       const client = new LoadClient();
       const stop = (): void => {
         etcd?.stop();
@@ -93,7 +104,7 @@ async function measureGroup(folder: string, count: number, scale: Scale): Promis
       return cleanedUp(stop, async () => {
         const results: BenchResult[] = [];
         for (const valueBytes of scale.valueBytes) {
-          const floor = await commitFloor(folder, valueBytes);
+          const floor = await commitFloor(directory, valueBytes);
           for (const inflight of scale.inflight) {
             const cell = { count, valueBytes, inflight, floor };
             results.push(...(await measureCell({ group, etcd, client }, cell, scale)));
@@ -113,48 +124,48 @@ interface Cell {
 }
 
 async function measureCell(
-  stage: Stage,
+  testbed: Testbed,
   cell: Cell,
   scale: Scale,
 ): Promise<readonly BenchResult[]> {
   const { count, valueBytes, inflight } = cell;
   const what = `members=${count} value=${formatBytes(valueBytes)} in-flight=${inflight}`;
-  const { etcd } = stage;
-  const contenders = [embedded(stage, cell, scale), overGrpc(stage, cell, scale)];
-  if (etcd !== null) contenders.push(ofEtcd(stage, etcd, cell, scale));
-  const [inside = [], client = [], theirs = []] = await inTurns(what, contenders, scale);
+  const { etcd } = testbed;
+  const contenders = [embedded(testbed, cell, scale), overGrpc(testbed, cell, scale)];
+  if (etcd !== null) contenders.push(ofEtcd(testbed, etcd, cell, scale));
+  const [inside = [], client = [], theirs = []] = await runInterleaved(what, contenders, scale);
   const peer = etcd === null ? null : { name: etcd.name, figures: theirs };
   const results = [];
-  for (const [way, ours] of [
+  for (const [clientKind, ours] of [
     ['embedded', inside],
     ['gRPC client', client],
   ] as const) {
-    const name = `${way} ${what}`;
+    const name = `${clientKind} ${what}`;
     results.push(
-      reported(
+      resultOfFigure(
         {
           case: `${name}: commit p50`,
           unit: 'us',
           higherIsBetter: false,
           take: ({ p50Us }) => p50Us,
-          targets: (ratio) => p50Targets(way, cell, ratio),
+          targets: (ratio) => p50Targets(clientKind, cell, ratio),
           ...(inflight === 1 ? { floor: cell.floor } : {}),
         },
         ours,
         peer,
       ),
-      reported(
+      resultOfFigure(
         { case: `${name}: commit p99`, unit: 'us', higherIsBetter: false, take: (f) => f.p99Us },
         ours,
         peer,
       ),
-      reported(
+      resultOfFigure(
         {
           case: `${name}: commits`,
           unit: 'commits/s',
           higherIsBetter: true,
           take: ({ perSecond }) => perSecond,
-          targets: (ratio) => rateTargets(way, cell, ratio),
+          targets: (ratio) => rateTargets(clientKind, cell, ratio),
         },
         ours,
         peer,
@@ -164,27 +175,43 @@ async function measureCell(
   return results;
 }
 
-type Way = 'embedded' | 'gRPC client';
+type ClientKind = 'embedded' | 'gRPC client';
 
 /** Stated for values of 1 KiB in a group of three. */
-function p50Targets(way: Way, { valueBytes, inflight }: Cell, peer: PeerResult | null): Target[] {
+function p50Targets(
+  clientKind: ClientKind,
+  { valueBytes, inflight }: Cell,
+  peer: PeerResult | null,
+): Target[] {
   if (peer === null || valueBytes !== KIB || inflight !== 1) return [];
-  return [atMost('ratio to etcd', way === 'embedded' ? 0.4 : 0.8, peer.ratio.median)];
+  return [atMost('ratio to etcd', clientKind === 'embedded' ? 0.4 : 0.8, peer.ratio.median)];
 }
 
-function rateTargets(way: Way, { valueBytes, inflight }: Cell, peer: PeerResult | null): Target[] {
+function rateTargets(
+  clientKind: ClientKind,
+  { valueBytes, inflight }: Cell,
+  peer: PeerResult | null,
+): Target[] {
   if (peer === null || valueBytes !== KIB || inflight !== 256) return [];
-  return [atLeast('ratio to etcd', way === 'embedded' ? 5 : 1.5, peer.ratio.median)];
+  return [atLeast('ratio to etcd', clientKind === 'embedded' ? 5 : 1.5, peer.ratio.median)];
 }
 
-function embedded({ group }: Stage, { inflight, valueBytes }: Cell, { seconds }: Scale): Loaded {
+function embedded(
+  { group }: Testbed,
+  { inflight, valueBytes }: Cell,
+  { seconds }: Scale,
+): LoadContender {
   return {
     name: 'dwcp embedded',
     run: async () => group.load(await group.leader(), group.plan(inflight, seconds, valueBytes)),
   };
 }
 
-function overGrpc({ group, client }: Stage, { inflight, valueBytes }: Cell, scale: Scale): Loaded {
+function overGrpc(
+  { group, client }: Testbed,
+  { inflight, valueBytes }: Cell,
+  scale: Scale,
+): LoadContender {
   return {
     name: 'dwcp over gRPC',
     run: async () => {
@@ -198,11 +225,11 @@ function overGrpc({ group, client }: Stage, { inflight, valueBytes }: Cell, scal
 }
 
 function ofEtcd(
-  { client }: Stage,
+  { client }: Testbed,
   etcd: EtcdGroup,
   { inflight, valueBytes }: Cell,
   { seconds }: Scale,
-): Loaded {
+): LoadContender {
   return {
     name: etcd.name,
     run: async () => {

@@ -16,7 +16,7 @@ import { allKeys } from './kv/load.ts';
 import { LoadClient } from './kv/load-client.ts';
 import type { ClientPlan } from './kv/load-end.ts';
 import { RaftGroup } from './raft-group.ts';
-import { inTurns, type Loaded, reported, type Turns } from './runs.ts';
+import { type LoadContender, resultOfFigure, runInterleaved, type Turns } from './runs.ts';
 
 const MEMBERS = 3;
 const VALUE_BYTES = 1024;
@@ -34,7 +34,7 @@ export const readsBench: Bench = {
   run: (options) => runReadsBench(options),
 };
 
-interface Stage {
+interface Testbed {
   readonly group: RaftGroup;
   readonly etcd: EtcdGroup;
   readonly client: LoadClient;
@@ -43,32 +43,32 @@ interface Stage {
 async function runReadsBench(options: BenchRunOptions): Promise<BenchDocument> {
   const { quick, onProgress } = options;
   const turns = { repetitions: quick ? 2 : 5, warmups: quick ? 0 : 1, onProgress };
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-bench-reads-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-reads-'));
   const stop: (() => void)[] = [];
   const cleanUp = (): void => {
     for (const each of stop) each();
-    rmSync(folder, { recursive: true, force: true, maxRetries: 10 });
+    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   };
   return cleanedUp(cleanUp, async () => {
-    const group = await RaftGroup.start(join(folder, 'dwcp'), MEMBERS);
+    const group = await RaftGroup.start(join(directory, 'dwcp'), MEMBERS);
     stop.push(() => group.stop());
-    const etcd = await EtcdGroup.start(join(folder, 'etcd'));
+    const etcd = await EtcdGroup.start(join(directory, 'etcd'));
     stop.push(() => etcd.stop());
     const client = new LoadClient();
     stop.push(() => client.close());
-    const stage = { group, etcd, client };
-    await fill(stage);
+    const testbed = { group, etcd, client };
+    await fill(testbed);
     const results: BenchResult[] = [];
     for (const inflight of quick ? [16] : [1, 64]) {
-      results.push(...(await measureEmbedded(stage, inflight, quick ? 0.2 : 1, turns)));
-      results.push(...(await measureClients(stage, inflight, quick ? 0.2 : 1, turns)));
+      results.push(...(await measureEmbedded(testbed, inflight, quick ? 0.2 : 1, turns)));
+      results.push(...(await measureClients(testbed, inflight, quick ? 0.2 : 1, turns)));
     }
     return benchDocument('reads', results);
   });
 }
 
 /** Every key, on both sides. */
-async function fill({ group, etcd, client }: Stage): Promise<void> {
+async function fill({ group, etcd, client }: Testbed): Promise<void> {
   const keys = allKeys().length;
   for (let put = 0; put < keys; ) {
     const leader = await group.leader();
@@ -79,14 +79,14 @@ async function fill({ group, etcd, client }: Stage): Promise<void> {
 }
 
 async function measureEmbedded(
-  { group }: Stage,
+  { group }: Testbed,
   inflight: number,
   seconds: number,
   turns: Turns,
 ): Promise<readonly BenchResult[]> {
   const what = `embedded in-flight=${inflight}`;
   const contenders = GUARANTEES.map(
-    (guarantee): Loaded => ({
+    (guarantee): LoadContender => ({
       name: guarantee.kind,
       run: async () => {
         const plan = { ...group.plan(inflight, seconds, VALUE_BYTES), first: 0 };
@@ -94,14 +94,14 @@ async function measureEmbedded(
       },
     }),
   );
-  const figures = await inTurns(what, contenders, turns);
+  const figures = await runInterleaved(what, contenders, turns);
   return GUARANTEES.flatMap(({ kind }, index) =>
     both(`${kind} ${what}`, figures[index] ?? [], null),
   );
 }
 
 async function measureClients(
-  { group, etcd, client }: Stage,
+  { group, etcd, client }: Testbed,
   inflight: number,
   seconds: number,
   turns: Turns,
@@ -117,7 +117,7 @@ async function measureClients(
       client.run({ ...plan, address, operation } satisfies ClientPlan);
     const ours = { name: 'dwcp', run: async () => run(group.addressOf(await group.leader())) };
     const peer = { name: etcd.name, run: async () => run(await etcd.leaderAddress()) };
-    const [mine = [], theirs = []] = await inTurns(what, [ours, peer], turns);
+    const [mine = [], theirs = []] = await runInterleaved(what, [ours, peer], turns);
     results.push(...both(what, mine, { name: peer.name, figures: theirs }));
   }
   return results;
@@ -131,7 +131,7 @@ function both(
   const p50 = { case: `${name}: p50`, unit: 'us', higherIsBetter: false };
   const rate = { case: `${name}: reads`, unit: 'reads/s', higherIsBetter: true };
   return [
-    reported({ ...p50, take: ({ p50Us }) => p50Us }, ours, peer),
-    reported({ ...rate, take: ({ perSecond }) => perSecond }, ours, peer),
+    resultOfFigure({ ...p50, take: ({ p50Us }) => p50Us }, ours, peer),
+    resultOfFigure({ ...rate, take: ({ perSecond }) => perSecond }, ours, peer),
   ];
 }

@@ -4,7 +4,7 @@ import { formatFigure } from '../harness.ts';
 import { assertAboveFloor, pairwise, summarize } from '../statistics.ts';
 import type { LoadFigures } from './kv/load.ts';
 
-export interface Loaded {
+export interface LoadContender {
   readonly name: string;
   readonly run: () => Promise<LoadFigures>;
 }
@@ -16,9 +16,9 @@ export interface Turns {
 }
 
 /** The figures of each, one list per contender. */
-export async function inTurns(
+export async function runInterleaved(
   what: string,
-  contenders: readonly Loaded[],
+  contenders: readonly LoadContender[],
   { repetitions, warmups, onProgress }: Turns,
 ): Promise<readonly (readonly LoadFigures[])[]> {
   const figures = contenders.map((): LoadFigures[] => []);
@@ -36,7 +36,7 @@ export async function inTurns(
   return figures;
 }
 
-export interface Reported {
+export interface FigureSpec {
   readonly case: string;
   readonly unit: string;
   readonly higherIsBetter: boolean;
@@ -46,27 +46,27 @@ export interface Reported {
 }
 
 /** One figure of ours, beside that of the peer that ran in turns with it. */
-export function reported(
-  { case: name, unit, higherIsBetter, take, targets, floor = undefined }: Reported,
+export function resultOfFigure(
+  { case: name, unit, higherIsBetter, take, targets, floor = undefined }: FigureSpec,
   ours: readonly LoadFigures[],
   peer: { readonly name: string; readonly figures: readonly LoadFigures[] } | null,
 ): BenchResult {
-  const mine = ours.map(take);
-  const theirs = peer === null ? null : pairwise(peer.name, mine, peer.figures.map(take));
-  assertAboveFloor(name, mine, higherIsBetter, floor ?? null);
-  const summary = summarize(mine);
+  const ourSamples = ours.map(take);
+  const peerResult = peer === null ? null : pairwise(peer.name, ourSamples, peer.figures.map(take));
+  assertAboveFloor(name, ourSamples, higherIsBetter, floor ?? null);
+  const summary = summarize(ourSamples);
   return {
     case: name,
     unit,
     higherIsBetter,
     ours: summary,
     floor: floor ?? null,
-    peers: theirs === null ? [] : [theirs],
-    targets: targets?.(theirs, summary.median) ?? [],
+    peers: peerResult === null ? [] : [peerResult],
+    targets: targets?.(peerResult, summary.median) ?? [],
   };
 }
 
-export function tellTargets(
+export function reportTargets(
   results: readonly BenchResult[],
   onProgress: BenchRunOptions['onProgress'],
 ): void {

@@ -14,15 +14,15 @@ import { linuxMachine } from '../../src/lab/linux-guest.ts';
 import { PROFILES, type WanProfile } from '../../src/lab/wan/profiles.ts';
 import { withWan } from '../../src/lab/wan/wan.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept } from '../../src/util/input/form.ts';
-import { whole, word } from '../../src/util/input/number.ts';
+import { integerInRange, keyword } from '../../src/util/input/number.ts';
+import { validateInput } from '../../src/util/input/validator.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { writeImage } from '../libvirt/image.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
-import { type Arm, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS } from './guest.ts';
+import { type Arm, type DiskMigration, type DiskPlan, MAX_DOWNTIME_MS } from './guest.ts';
 
 const COMMON = { hot: '256KiB', peers: 'libvirt,tuned', storage: 'local' };
 const DEFAULTS = {
@@ -64,7 +64,7 @@ const PEERS_WITHOUT_MIRROR: typeof PEERS = {
   tuned: { name: 'QEMU multifd 4 with zstd 3', ratioMax: 0.6 },
 };
 /** The migrations of each repetition, by contender. */
-type Runs = ReadonlyMap<Arm, (readonly DiskMove[])[]>;
+type Runs = ReadonlyMap<Arm, (readonly DiskMigration[])[]>;
 
 const BACK_RATIO_MAX = 0.1;
 const BLOCK_BYTES = 4096;
@@ -80,18 +80,18 @@ export const diskMigrationBench: Bench = {
 };
 
 async function runDiskMigration(options: BenchRunOptions): Promise<BenchDocument> {
-  const settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
+  const settings = resolveSettings(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
   const { size, disk, used, cached, writes, profile } = settings;
-  const storage = accept(word(['local', 'shared']), 'storage', settings.storage);
-  const known = word(Object.keys(PEERS) as Peer[]);
+  const storage = validateInput(keyword(['local', 'shared']), 'storage', settings.storage);
+  const known = keyword(Object.keys(PEERS) as Peer[]);
   const peers = settings.peers
     .split(',')
     .filter(Boolean)
-    .map((peer) => accept(known, 'peers', peer));
+    .map((peer) => validateInput(known, 'peers', peer));
   const runs: Runs = new Map(['ours' as const, ...peers].map((arm) => [arm, []]));
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
-  const remove = (): void => rmSync(folder, { recursive: true, force: true });
-  await cleanedUp(remove, () => runAll(settings, folder, runs, options));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-disk-'));
+  const remove = (): void => rmSync(directory, { recursive: true, force: true });
+  await cleanedUp(remove, () => runAll(settings, directory, runs, options));
   const name = `guest ${size} with ${cached} cached, ${storage} disk ${disk} with ${used} used, ${writes} writes/s, ${profile}`;
   return benchDocument(
     'disk-migration',
@@ -105,16 +105,24 @@ async function runAll(
   runs: Runs,
   { onProgress }: BenchRunOptions,
 ): Promise<void> {
-  const profile = accept(word(Object.keys(PROFILES) as WanProfile[]), 'profile', settings.profile);
-  const repetitions = accept(
-    whole({ min: 1, max: 100 }),
+  const profile = validateInput(
+    keyword(Object.keys(PROFILES) as WanProfile[]),
+    'profile',
+    settings.profile,
+  );
+  const repetitions = validateInput(
+    integerInRange({ min: 1, max: 100 }),
     'repetitions',
     Number(settings.repetitions),
   );
-  const writes = accept(whole({ min: 1, max: 10_000 }), 'writes', Number(settings.writes));
+  const writes = validateInput(
+    integerInRange({ min: 1, max: 10_000 }),
+    'writes',
+    Number(settings.writes),
+  );
   const [diskBytes, workBytes] = [parseBytes(settings.disk), parseBytes(settings.hot)];
-  const usedBytes = accept(
-    whole({ min: workBytes, max: diskBytes }),
+  const usedBytes = validateInput(
+    integerInRange({ min: workBytes, max: diskBytes }),
     'used',
     parseBytes(settings.used),
   );
@@ -125,18 +133,18 @@ async function runAll(
   ];
   const guest = await linuxMachine('disk', parseBytes(settings.size), workload.join(' '));
   const checkMs = (1000 * workBytes) / BLOCK_BYTES / writes;
-  const [template, folder] = [join(root, 'template.raw'), join(root, 'run')];
+  const [template, directory] = [join(root, 'template.raw'), join(root, 'run')];
   writeImage(template, { workBytes, usedBytes, diskBytes });
   await withWan({ profile }, async ({ addresses, enter }) => {
     for (let turn = 1; turn <= repetitions; turn += 1) {
       for (const [arm, done] of runs) {
-        const image = join(folder, 'disk.raw');
-        const moves = await runOnce(
+        const image = join(directory, 'disk.raw');
+        const migrations = await runOnce(
           {
             arm,
             isShared: settings.storage === 'shared',
             guest,
-            folder,
+            folder: directory,
             image,
             checkMs,
             addresses,
@@ -144,15 +152,15 @@ async function runAll(
           },
           template,
         );
-        onProgress(`run ${turn}, ${arm}: ${moves.map(describeMove).join('; back: ')}`);
-        done.push(moves);
+        onProgress(`run ${turn}, ${arm}: ${migrations.map(describeMigration).join('; back: ')}`);
+        done.push(migrations);
       }
     }
   });
 }
 
 /** Processes that a failed run leaves behind are killed when the lab's namespaces are removed. */
-async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMove[]> {
+async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskMigration[]> {
   mkdirSync(plan.folder);
   await run('cp', ['--sparse=always', template, plan.image]);
   // Sync now, or the guest's first flush would have to write out the whole copied image.
@@ -165,10 +173,10 @@ async function runOnce(plan: DiskPlan, template: string): Promise<readonly DiskM
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the run "${plan.arm}" failed: ${why}`, { cause });
   });
   rmSync(plan.folder, { recursive: true });
-  return JSON.parse(stdout) as readonly DiskMove[];
+  return JSON.parse(stdout) as readonly DiskMigration[];
 }
 
-function describeMove({ totalMs, wireBytes, downtimeMs, writeGapMs }: DiskMove): string {
+function describeMigration({ totalMs, wireBytes, downtimeMs, writeGapMs }: DiskMigration): string {
   return `${formatFigure(totalMs / 1000)} s, ${formatBytes(wireBytes)}, downtime ${formatFigure(downtimeMs)} ms, write gap ${formatFigure(writeGapMs)} ms`;
 }
 
@@ -178,22 +186,24 @@ function resultsOf(
   peers: readonly Peer[],
   table: typeof PEERS,
 ): readonly BenchResult[] {
-  const samples = (arm: Arm, figure: keyof DiskMove, move = 0): readonly number[] =>
-    (runs.get(arm) ?? []).flatMap((moves) => moves[move]?.[figure] ?? []);
-  const paired = (peer: Peer, figure: keyof DiskMove) =>
+  const samples = (arm: Arm, figure: keyof DiskMigration, migrationIndex = 0): readonly number[] =>
+    (runs.get(arm) ?? []).flatMap((migrations) => migrations[migrationIndex]?.[figure] ?? []);
+  const paired = (peer: Peer, figure: keyof DiskMigration) =>
     pairwise(table[peer].name, samples('ours', figure), samples(peer, figure));
-  const beside = (what: string, unit: string, figure: keyof DiskMove): BenchResult => {
+  const beside = (what: string, unit: string, figure: keyof DiskMigration): BenchResult => {
     const others = peers.map((peer) => paired(peer, figure));
     return sideResult(`${name}: ${what}`, unit, false, samples('ours', figure), others);
   };
-  const ratios = (figure: keyof DiskMove) =>
+  const ratios = (figure: keyof DiskMigration) =>
     peers.map((peer) =>
       atMost(`ratio to ${peer}`, table[peer].ratioMax, paired(peer, figure).ratio.median),
     );
   const downtime = atMost('downtime in ms', MAX_DOWNTIME_MS, median(samples('ours', 'downtimeMs')));
   const back = samples('ours', 'wireBytes', 1);
-  const there = pairwise('dwcp, the way there', back, samples('ours', 'wireBytes'));
-  const targets = [atMost('ratio to the way there', BACK_RATIO_MAX, there.ratio.median)];
+  const outwardComparison = pairwise('dwcp, the way there', back, samples('ours', 'wireBytes'));
+  const targets = [
+    atMost('ratio to the way there', BACK_RATIO_MAX, outwardComparison.ratio.median),
+  ];
   return [
     { ...beside('total', 'ms', 'totalMs'), targets: ratios('totalMs') },
     { ...beside('on the link', 'bytes', 'wireBytes'), targets: ratios('wireBytes') },
@@ -203,6 +213,11 @@ function resultsOf(
       ...beside("the guest's writes during the move", 'writes/s', 'writesPerSec'),
       higherIsBetter: true,
     },
-    { ...sideResult(`${name}: on the link, the way back`, 'bytes', false, back, [there]), targets },
+    {
+      ...sideResult(`${name}: on the link, the way back`, 'bytes', false, back, [
+        outwardComparison,
+      ]),
+      targets,
+    },
   ];
 }

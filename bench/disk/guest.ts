@@ -21,7 +21,7 @@ export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   readonly checkMs: number;
 }
 
-export interface DiskMove {
+export interface DiskMigration {
   readonly totalMs: number;
   /** The longest gap on the guest's serial port. */
   readonly downtimeMs: number;
@@ -42,13 +42,13 @@ export function argumentsWith({ guest }: DiskPlan, filename: string): readonly s
 export async function measure(
   { checkMs }: DiskPlan,
   watch: WriteWatch,
-  move: () => Promise<void>,
-): Promise<DiskMove> {
+  migrate: () => Promise<void>,
+): Promise<DiskMigration> {
   await watch.ready();
   watch.reset();
   const firstSpan = watch.spans.length;
   const [bytesBefore, startedMs] = [linkBytes(), performance.now()];
-  await move();
+  await migrate();
   const [wireBytes, totalMs] = [linkBytes() - bytesBefore, performance.now() - startedMs];
   const { operations } = watch.report();
   // Include the span that is still open, because it may contain the switchover.
@@ -57,11 +57,13 @@ export async function measure(
   const after = watch.report();
   assert(after.invariantHeld, `the guest finds its memory and its disk: ${watch.fault}`);
   assert(after.operations > operations, 'the guest works after its move');
-  const writing = writingIn(watch.spans.slice(firstSpan, endSpan));
+  const writing = writeStatsOf(watch.spans.slice(firstSpan, endSpan));
   return { totalMs, wireBytes, downtimeMs: after.longestGapMs, ...writing };
 }
 
-function writingIn(spans: readonly WriteSpan[]): Pick<DiskMove, 'writeGapMs' | 'writesPerSec'> {
+function writeStatsOf(
+  spans: readonly WriteSpan[],
+): Pick<DiskMigration, 'writeGapMs' | 'writesPerSec'> {
   assert(spans.length > 0, 'the guest writes during its move');
   const sum = (key: keyof WriteSpan): number => spans.reduce((all, span) => all + span[key], 0);
   return {

@@ -9,7 +9,13 @@ import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { killVm, launchVm, migrated, type VmHandle } from '../migration/qemu-vm.ts';
 import { queryMigration } from '../migration/query-migration.ts';
-import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
+import {
+  argumentsWith,
+  type DiskMigration,
+  type DiskPlan,
+  MAX_DOWNTIME_MS,
+  measure,
+} from './guest.ts';
 import { WriteWatch } from './write-watch.ts';
 
 /** Nothing else listens in the namespace of the destination. */
@@ -24,7 +30,7 @@ const TUNED = {
   parameters: { 'multifd-channels': 4, 'multifd-compression': 'zstd', 'multifd-zstd-level': 3 },
 };
 
-export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
+export async function migrateWithMirror(plan: DiskPlan): Promise<DiskMigration> {
   const copy = join(plan.folder, 'copy.raw');
   writeFileSync(copy, '');
   truncateSync(copy, statSync(plan.image).size);
@@ -32,7 +38,7 @@ export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
   const target = await launch(plan, 'b', plan.isShared ? plan.image : copy);
   const watch = new WriteWatch([plan.folder]);
   try {
-    return await measure(plan, watch, () => move(plan, source.qmp, target.qmp));
+    return await measure(plan, watch, () => migrate(plan, source.qmp, target.qmp));
   } finally {
     watch.close();
     for (const { running } of [source, target]) await killVm(running);
@@ -40,14 +46,14 @@ export async function moveByMirror(plan: DiskPlan): Promise<DiskMove> {
 }
 
 function launch(plan: DiskPlan, side: 'a' | 'b', image: string): Promise<VmHandle> {
-  const folder = join(plan.folder, 'qemu-guests');
-  const args = argumentsWith(plan, image).map((arg) => arg.replace('@RUN@', join(folder, side)));
+  const directory = join(plan.folder, 'qemu-guests');
+  const args = argumentsWith(plan, image).map((arg) => arg.replace('@RUN@', join(directory, side)));
   const vm = { qemu: plan.guest.qemu, args, statePath: '', memoryBytes: 0 };
-  if (side === 'a') return launchVm(vm, folder, side, []);
-  return launchVm(vm, folder, side, ['-S', '-incoming', 'defer'], plan.enter.b);
+  if (side === 'a') return launchVm(vm, directory, side, []);
+  return launchVm(vm, directory, side, ['-S', '-incoming', 'defer'], plan.enter.b);
 }
 
-async function move(
+async function migrate(
   { arm, addresses, isShared }: DiskPlan,
   source: Qmp,
   target: Qmp,
@@ -66,7 +72,7 @@ async function move(
     await qmp.ask('migrate-set-capabilities', { capabilities });
     await qmp.ask('migrate-set-parameters', { ...limits, ...tuned?.parameters });
   }
-  if (isShared) return moveMemory(uri, source, target);
+  if (isShared) return migrateMemory(uri, source, target);
   await target.ask('nbd-server-start', { addr: { type: 'inet', data: server } });
   await target.ask('block-export-add', {
     type: 'nbd',
@@ -90,18 +96,18 @@ async function move(
     'auto-dismiss': false,
   };
   await source.ask('blockdev-mirror', { ...job, ...tuned?.mirror });
-  await comesTo('ready', () => mirrorStatus(source));
+  await waitForStatus('ready', () => mirrorStatus(source));
   await source.ask('migrate', { uri });
-  await comesTo('pre-switchover', async () => (await queryMigration(source)).status);
+  await waitForStatus('pre-switchover', async () => (await queryMigration(source)).status);
   await source.ask('block-job-cancel', { device: 'mirror' });
-  await comesTo('concluded', () => mirrorStatus(source));
+  await waitForStatus('concluded', () => mirrorStatus(source));
   await source.ask('migrate-continue', { state: 'pre-switchover' });
   await migrated(target);
   await target.ask('nbd-server-stop');
   await target.ask('cont');
 }
 
-async function moveMemory(uri: string, source: Qmp, target: Qmp): Promise<void> {
+async function migrateMemory(uri: string, source: Qmp, target: Qmp): Promise<void> {
   await target.ask('migrate-incoming', { uri });
   await source.ask('migrate', { uri });
   await migrated(target, { withinMs: STEP_WITHIN_MS });
@@ -113,7 +119,10 @@ async function mirrorStatus(qmp: Qmp): Promise<string | undefined> {
   return job?.error === undefined ? job?.status : 'failed';
 }
 
-async function comesTo(wanted: string, ask: () => Promise<string | undefined>): Promise<void> {
+async function waitForStatus(
+  wanted: string,
+  ask: () => Promise<string | undefined>,
+): Promise<void> {
   const deadlineMs = performance.now() + STEP_WITHIN_MS;
   for (let status = await ask(); status !== wanted; status = await ask()) {
     if (status === 'failed' || performance.now() > deadlineMs) {

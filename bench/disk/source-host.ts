@@ -6,12 +6,18 @@ import { startDemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts } from '../cluster.ts';
 import { cached, cacheOf } from '../wan/migration-run.ts';
-import { argumentsWith, type DiskMove, type DiskPlan, MAX_DOWNTIME_MS, measure } from './guest.ts';
-import { moveByMirror } from './mirror.ts';
+import {
+  argumentsWith,
+  type DiskMigration,
+  type DiskPlan,
+  MAX_DOWNTIME_MS,
+  measure,
+} from './guest.ts';
+import { migrateWithMirror } from './mirror.ts';
 import { WriteWatch } from './write-watch.ts';
 
 /** Migrates the VM with empty content caches, and then migrates it back. */
-async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
+async function migrateWithAgents(plan: DiskPlan): Promise<readonly DiskMigration[]> {
   const { guest, addresses, enter, image, isShared } = plan;
   const cluster = await startDemoCluster({
     settings: { qemu: guest.qemu, link: { mode: 'internet' } },
@@ -19,15 +25,15 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
     ...onTwoHosts(addresses, enter.b),
   });
   const watch = new WriteWatch(cluster.dataDirs);
-  const move = (from: string, to: string): Promise<DiskMove> =>
+  const migrate = (from: string, to: string): Promise<DiskMigration> =>
     measure(plan, watch, async () => {
-      const wishes = {
+      const options = {
         to,
         disks: isShared ? 'auto' : 'copy',
         verify: 'after',
         maxDowntimeMs: MAX_DOWNTIME_MS,
       } as const;
-      const { verified } = await clientOf(cluster, from).migrate('vm', wishes, () => {});
+      const { verified } = await clientOf(cluster, from).migrate('vm', options, () => {});
       assert(verified === true, 'every page and every block is equal');
     });
   try {
@@ -36,9 +42,9 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
       args: argumentsWith(plan, image),
       sharedDisks: isShared ? [image] : [],
     });
-    const there = await move('a', 'b');
+    const outwardMigration = await migrate('a', 'b');
     await cached(cluster, 'a');
-    return [there, await move('b', 'a')];
+    return [outwardMigration, await migrate('b', 'a')];
   } finally {
     watch.close();
     await cluster.stop();
@@ -46,5 +52,6 @@ async function moveByAgents(plan: DiskPlan): Promise<readonly DiskMove[]> {
 }
 
 const plan = JSON.parse(process.argv[2] ?? '') as DiskPlan;
-const moves = plan.arm === 'ours' ? await moveByAgents(plan) : [await moveByMirror(plan)];
-process.stdout.write(JSON.stringify(moves));
+const migrations =
+  plan.arm === 'ours' ? await migrateWithAgents(plan) : [await migrateWithMirror(plan)];
+process.stdout.write(JSON.stringify(migrations));

@@ -8,7 +8,7 @@ import type { Carrier } from './stream-host.ts';
 
 const PATH = '/bench.Streams/Send';
 
-const same = (bytes: Buffer): Buffer => bytes;
+const passThrough = (bytes: Buffer): Buffer => bytes;
 
 export async function grpcCarrier(
   options: StartNodeOptions,
@@ -17,12 +17,12 @@ export async function grpcCarrier(
   const handle: handleClientStreamingCall<Buffer, Buffer> = (call, done) =>
     void read(call as Readable).then(() => done(null, Buffer.alloc(0)), done);
   const client = await openGrpcEnds(options, (server) => {
-    server.register(PATH, handle, same, same, 'clientStream');
+    server.register(PATH, handle, passThrough, passThrough, 'clientStream');
   });
   return (pieces) =>
     new Promise((resolve, reject) => {
       const answered = (error: Error | null): void => (error ? reject(error) : resolve());
-      const call = client.makeClientStreamRequest(PATH, same, same, answered);
+      const call = client.makeClientStreamRequest(PATH, passThrough, passThrough, answered);
       pipeline(pieces, call as Writable).catch(reject);
     });
 }

@@ -31,7 +31,7 @@ const GRPC_MESSAGES_BYTES = [64 * KIB, 256 * KIB, MIB];
 const SMALL_WRITE_BYTES = 64 * KIB;
 const MEDIUM_WRITE_BYTES = 256 * KIB;
 /** A stream this many times longer must not need more memory. */
-const LONGER = 8;
+const LONG_STREAM_FACTOR = 8;
 const GROWTH_MIB_MAX = 32;
 
 export const streamsBench: Bench = {
@@ -142,13 +142,13 @@ class StreamsCase {
 
   async #measureMemory(ours: Pair, theirs: Pair): Promise<readonly BenchResult[]> {
     const [before, grpc] = [await ours.peaksMib(), await theirs.peaksMib()];
-    await ours.send(LONGER * this.#sizeBytes, MIB);
+    await ours.send(LONG_STREAM_FACTOR * this.#sizeBytes, MIB);
     const after = await ours.peaksMib();
     return ['sender', 'receiver'].map((side, at) => {
       const peaks = before.slice(at, at + 1);
       const peer = pairwise(GRPC, peaks, grpc.slice(at, at + 1));
       const growth = (after[at] ?? Number.NaN) - (before[at] ?? Number.NaN);
-      const what = `MiB more after a stream of ${formatBytes(LONGER * this.#sizeBytes)}`;
+      const what = `MiB more after a stream of ${formatBytes(LONG_STREAM_FACTOR * this.#sizeBytes)}`;
       return {
         ...sideResult(`peak resident memory of the ${side}`, 'MiB', false, peaks, [peer]),
         targets: [atMost(what, GROWTH_MIB_MAX, growth)],

@@ -6,11 +6,11 @@ import { Carousel } from '../../src/lab/carousel.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { cleanedUp } from '../../src/lab/interruption.ts';
 import { assert } from '../../src/util/assert.ts';
-import { accept } from '../../src/util/input/form.ts';
-import { real } from '../../src/util/input/number.ts';
+import { numberInRange } from '../../src/util/input/number.ts';
+import { validateInput } from '../../src/util/input/validator.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost } from '../statistics.ts';
 import { growthOf, RESOURCES } from './growth.ts';
 
@@ -28,8 +28,12 @@ export const enduranceBench: Bench = {
   describe: 'memory, descriptors, threads and disk of agents that move a guest without a pause',
   takesSettings: true,
   run: async (options) => {
-    const settings = chosen({ seconds: options.quick ? '2' : '600' }, options.settings);
-    const seconds = accept(real({ min: 1, max: 365 * 86_400 }), 'seconds', settings.seconds);
+    const settings = resolveSettings({ seconds: options.quick ? '2' : '600' }, options.settings);
+    const seconds = validateInput(
+      numberInRange({ min: 1, max: 365 * 86_400 }),
+      'seconds',
+      settings.seconds,
+    );
     const cluster = await startDemoCluster({ settings: { group: { electionMs: TIMEOUT_MS } } });
     return benchDocument(
       'endurance',
@@ -54,19 +58,21 @@ async function endure(
   await carousel.board('vm', 'a', GUEST);
   const startedMs = performance.now();
   const share = (): number => (performance.now() - startedMs) / (seconds * 1000);
-  let moves = 0;
+  let migrationCount = 0;
   for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
     // Complete each circle, so that the VM is on the same host at every sample.
     do {
       const { verified } = await carousel.turn('vm', { maxDowntimeMs: TIMEOUT_MS });
-      moves += 1;
-      assert(verified === true, `the memory of move ${moves} is equal on both hosts`);
-    } while (moves % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);
+      migrationCount += 1;
+      assert(verified === true, `the memory of move ${migrationCount} is equal on both hosts`);
+    } while (migrationCount % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);
     for (const { samples, read } of watched) samples.push(read());
-    onProgress(`endurance: ${Math.round(share() * seconds)} of ${seconds} s, ${moves} moves`);
+    onProgress(
+      `endurance: ${Math.round(share() * seconds)} of ${seconds} s, ${migrationCount} moves`,
+    );
   }
   return [
-    sideResult(`verified moves in ${seconds} s`, 'moves', true, [moves]),
+    sideResult(`verified moves in ${seconds} s`, 'moves', true, [migrationCount]),
     ...watched.map(({ name, host, unit, allowance, samples }) => ({
       ...sideResult(`${name} of agent ${host}`, unit, false, samples),
       targets: [atMost('growth', allowance, growthOf(samples))],

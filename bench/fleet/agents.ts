@@ -12,13 +12,13 @@ import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost } from '../statistics.ts';
 import { SELDOM, until } from '../until.ts';
+import { MigratingGuests } from './migrating-guests.ts';
 import { measureReplacements } from './replacement.ts';
-import { Wanderers } from './wanderers.ts';
 
 export interface AgentsPlan {
   readonly agents: number;
   readonly idleSeconds: number;
-  readonly moveSeconds: number;
+  readonly migrationSeconds: number;
   readonly onProgress: (line: string) => void;
 }
 
@@ -47,7 +47,7 @@ export async function measureAgents(plan: AgentsPlan): Promise<readonly BenchRes
     const size = sideResult(`real agents in one group, limited by ${limit}`, 'agents', true, [
       count,
     ]);
-    return [size, ...(await group.idle()), ...(await group.move())];
+    return [size, ...(await group.idle()), ...(await group.measureMigrations())];
   } finally {
     process.off('SIGINT', interrupt).off('SIGTERM', interrupt);
     await cluster.stop();
@@ -113,20 +113,20 @@ class AgentGroup {
   }
 
   /** Measures migrations, and then kills and replaces the initial voters. */
-  async move(): Promise<readonly BenchResult[]> {
-    const { moveSeconds, onProgress } = this.#plan;
+  async measureMigrations(): Promise<readonly BenchResult[]> {
+    const { migrationSeconds, onProgress } = this.#plan;
     const client = (node: string): AdminClient => this.#client(node);
-    const guests = new Wanderers(this.#nodes, client, onProgress);
+    const guests = new MigratingGuests(this.#nodes, client, onProgress);
     await guests.startOn('host-0');
-    const endMs = performance.now() + moveSeconds * 1000;
-    const { timesMs, failures } = await guests.moveWhile(() => performance.now() < endMs);
-    const name = `${timesMs.length} moves of 4 MiB in ${moveSeconds} s, each VM found once and intact after each`;
-    const moves = {
+    const endMs = performance.now() + migrationSeconds * 1000;
+    const { timesMs, failures } = await guests.migrateWhile(() => performance.now() < endMs);
+    const name = `${timesMs.length} moves of 4 MiB in ${migrationSeconds} s, each VM found once and intact after each`;
+    const migrations = {
       ...sideResult(name, 'ms', false, timesMs),
       targets: [atMost('failed moves', 0, failures)],
     };
     onProgress('killing and replacing the voters');
-    return [moves, await measureReplacements(this.#cluster, client, guests)];
+    return [migrations, await measureReplacements(this.#cluster, client, guests)];
   }
 
   #client(node: string): AdminClient {

@@ -1,7 +1,7 @@
 import { DwcpError } from '../../src/util/errors.ts';
 
 /** A setting such as `hosts=3,7`, or `none`. Throws `ERR_DWCP_USAGE` for a number outside the range. */
-export function countsIn<Key extends string>(
+export function parseCounts<Key extends string>(
   settings: Readonly<Record<Key, string>>,
   key: Key,
   min: number,

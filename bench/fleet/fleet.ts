@@ -4,10 +4,10 @@
  */
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost } from '../statistics.ts';
 import { measureAgents } from './agents.ts';
-import { countsIn } from './counts.ts';
+import { parseCounts } from './counts.ts';
 import { measureLoss, measureSimulated } from './simulated.ts';
 
 /**
@@ -40,32 +40,32 @@ export const fleetBench: Bench = {
     'messages, bytes and processor time per host in large groups; real agents that move guests',
   takesSettings: true,
   async run({ quick, settings: asked, onProgress }) {
-    const settings = chosen(quick ? QUICK : FULL, asked);
-    const [repetitions = 1] = countsIn(settings, 'repetitions', 1, 10);
-    const [lossSeconds = 1] = countsIn(settings, 'loss', 1, DAY_SECONDS);
-    const [idleSeconds = 1] = countsIn(settings, 'idle', 1, DAY_SECONDS);
-    const [moveSeconds = 1] = countsIn(settings, 'moves', 1, DAY_SECONDS);
-    const lossy = countsIn(settings, 'lossy', 20, 10_000);
-    const real = countsIn(settings, 'agents', 4, 1_000);
+    const settings = resolveSettings(quick ? QUICK : FULL, asked);
+    const [repetitions = 1] = parseCounts(settings, 'repetitions', 1, 10);
+    const [lossSeconds = 1] = parseCounts(settings, 'loss', 1, DAY_SECONDS);
+    const [idleSeconds = 1] = parseCounts(settings, 'idle', 1, DAY_SECONDS);
+    const [migrationSeconds = 1] = parseCounts(settings, 'moves', 1, DAY_SECONDS);
+    const lossy = parseCounts(settings, 'lossy', 20, 10_000);
+    const real = parseCounts(settings, 'agents', 4, 1_000);
     const bySize: (readonly BenchResult[])[] = [];
-    for (const hosts of countsIn(settings, 'simulated', 20, 10_000)) {
+    for (const hosts of parseCounts(settings, 'simulated', 20, 10_000)) {
       onProgress(`simulating ${hosts} hosts`);
       bySize.push(await measureSimulated(hosts, repetitions));
     }
     const results = bySize.flat();
     if (bySize.length > 1)
-      results.push(flatness(bySize.map(([messages]) => messages?.ours.median ?? 0)));
+      results.push(rateSpreadResult(bySize.map(([messages]) => messages?.ours.median ?? 0)));
     for (const hosts of lossy) {
       onProgress(`simulating ${hosts} hosts under loss`);
       results.push(measureLoss(hosts, lossSeconds));
     }
     for (const agents of real)
-      results.push(...(await measureAgents({ agents, idleSeconds, moveSeconds, onProgress })));
+      results.push(...(await measureAgents({ agents, idleSeconds, migrationSeconds, onProgress })));
     return benchDocument('fleet', results);
   },
 };
 
-function flatness(rates: readonly number[]): BenchResult {
+function rateSpreadResult(rates: readonly number[]): BenchResult {
   const ratio = Math.max(...rates) / Math.min(...rates);
   const result = sideResult(
     'idle messages of membership per host: most by least over the sizes',

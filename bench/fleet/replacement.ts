@@ -9,7 +9,7 @@ import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost } from '../statistics.ts';
 import { SELDOM, until } from '../until.ts';
-import type { Wanderers } from './wanderers.ts';
+import type { MigratingGuests } from './migrating-guests.ts';
 
 type Client = (node: string) => AdminClient;
 
@@ -18,7 +18,7 @@ const WITHIN_MS = 5_000;
 export async function measureReplacements(
   cluster: DemoCluster,
   client: Client,
-  guests: Wanderers,
+  guests: MigratingGuests,
 ): Promise<BenchResult> {
   const { voters, leader } = (await client('host-0').status()).group;
   const targets = guests.hosts.filter((host) => !voters.includes(host));
@@ -26,7 +26,7 @@ export async function measureReplacements(
     .toSorted((a, b) => Number(b === leader) - Number(a === leader))
     .slice(0, targets.length);
   guests.hosts = guests.hosts.filter((host) => !victims.includes(host));
-  await guests.moveWhile(() => false);
+  await guests.migrateWhile(() => false);
   const timesMs: number[] = [];
   let isReplacing = true;
   const replaceAll = async (): Promise<void> => {
@@ -35,13 +35,13 @@ export async function measureReplacements(
       timesMs.push(await replace(host, targets[at] ?? '', client));
     }
   };
-  const [moves] = await Promise.all([
-    guests.moveWhile(() => isReplacing),
+  const [migrations] = await Promise.all([
+    guests.migrateWhile(() => isReplacing),
     replaceAll().finally(() => {
       isReplacing = false;
     }),
   ]);
-  const name = `a killed voter replaced, from the command until its replacement votes; meanwhile ${moves.timesMs.length} moves, and ${moves.failures} refused or failed`;
+  const name = `a killed voter replaced, from the command until its replacement votes; meanwhile ${migrations.timesMs.length} moves, and ${migrations.failures} refused or failed`;
   const result = sideResult(name, 'ms', false, timesMs);
   const lost = await lostWrites(client, guests);
   return {
@@ -83,7 +83,7 @@ async function replace(host: string, by: string, client: Client): Promise<number
  * Counts the VMs whose owner or epoch, on any host, differs from what their migrations should have
  * produced.
  */
-async function lostWrites(client: Client, { hosts, places }: Wanderers): Promise<number> {
+async function lostWrites(client: Client, { hosts, places }: MigratingGuests): Promise<number> {
   const statuses = () => Promise.all(hosts.map((host) => client(host).status()));
   const newest = Math.max(...(await statuses()).map(({ group }) => group.appliedIndex));
   await until(

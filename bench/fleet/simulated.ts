@@ -124,7 +124,7 @@ function measureCrashes(name: string, fleet: SteadyFleet, repetitions: number): 
   const usualSeconds = timeoutSeconds(1 + CONFIRMATIONS) + NOTICE_SECONDS.usual;
   const samples = fleet.world.hosts.slice(0, repetitions).map((host) => {
     host.crash();
-    return fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 2 * boundSeconds);
+    return fleet.secondsUntil(() => fleet.allReport(host.name, 'dead'), 2 * boundSeconds);
   });
   const result = sideResult(`${name}: a crash until all say dead`, 'simulated s', false, samples);
   return {

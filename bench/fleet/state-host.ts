@@ -28,7 +28,7 @@ export interface StateAnswer {
 const NAME = 'bench';
 const node = await startNode(JSON.parse(process.argv[2] ?? '') as StartNodeOptions);
 
-async function obey(order: StateOrder): Promise<StateAnswer> {
+async function executeOrder(order: StateOrder): Promise<StateAnswer> {
   if (order.type === 'take') {
     const state = { origin: order.origin, name: NAME };
     const bytes = await node.state.read(state);
@@ -61,7 +61,7 @@ function table(sizeBytes: number): Uint8Array {
 }
 
 process.once('disconnect', () => process.exit());
-process.on('message', async (order: StateOrder) => process.send?.(await obey(order)));
+process.on('message', async (order: StateOrder) => process.send?.(await executeOrder(order)));
 await until(
   async () => node.peers().every(({ connected }) => connected),
   'all links stand',

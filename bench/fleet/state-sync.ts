@@ -11,9 +11,9 @@ import { sha256Hex } from '../../src/system/sha256.ts';
 import type { Bench, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atLeast } from '../statistics.ts';
-import { countsIn } from './counts.ts';
+import { parseCounts } from './counts.ts';
 import { StateGroup } from './state-group.ts';
 
 const FULL = { megabytes: '1,10,100', hosts: '3,7', repetitions: '5' };
@@ -32,11 +32,11 @@ export const stateSyncBench: Bench = {
   describe: 'bulk state to 3 and 7 hosts, verified and durable, beside one copy over the transport',
   takesSettings: true,
   async run(options) {
-    const settings = chosen(options.quick ? QUICK : FULL, options.settings);
-    const sizes = countsIn(settings, 'megabytes', 1, 134);
-    const [repetitions = 1] = countsIn(settings, 'repetitions', 1, 1_000);
+    const settings = resolveSettings(options.quick ? QUICK : FULL, options.settings);
+    const sizes = parseCounts(settings, 'megabytes', 1, 134);
+    const [repetitions = 1] = parseCounts(settings, 'repetitions', 1, 1_000);
     const results: BenchResult[] = [];
-    for (const hosts of countsIn(settings, 'hosts', 1, 10)) {
+    for (const hosts of parseCounts(settings, 'hosts', 1, 10)) {
       const cases = sizes.map(
         (megabytes): Case => ({ content: 'random', megabytes, hosts, repetitions }),
       );

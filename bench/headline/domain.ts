@@ -24,10 +24,10 @@ import {
   SERVER_COMMAND_LINE,
   type ServerFiles,
   ServerWatch,
-  serverWitness,
+  serverObserver,
 } from './server.ts';
 
-interface Move {
+interface MigrationResult {
   /** Until the guest's first output at the destination. */
   readonly runningMs: number;
   readonly wholeMs: number;
@@ -43,28 +43,31 @@ const shared = (ending: string): string => join(SHARED, `${NAME}.${ending}`);
 export function domainResult(
   files: ServerFiles,
   hasPeer: boolean,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<BenchResult> {
   return withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'checkout', onDisk: true }, async (lab) => {
     for (const host of lab.hosts) await host.run('tc', ...shapeOf('eth0', SLOW_LINK.bitsPerSec));
-    const saved = await savedDomain(lab, files, say);
-    const measure = async (side: string, migrate: typeof byDwcp): Promise<Move> => {
-      const move = await timed(lab, saved, migrate);
-      const [ms, downtimeMs] = [move.runningMs, move.downtimeMs].map(Math.round);
-      const sent = formatBytes(move.wireBytes);
-      say(`libvirt domain, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
-      return move;
+    const saved = await savedDomain(lab, files, report);
+    const measure = async (
+      side: string,
+      migrate: typeof prepareDwcpMigration,
+    ): Promise<MigrationResult> => {
+      const migration = await timed(lab, saved, migrate);
+      const [ms, downtimeMs] = [migration.runningMs, migration.downtimeMs].map(Math.round);
+      const sent = formatBytes(migration.wireBytes);
+      report(`libvirt domain, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
+      return migration;
     };
     // virsh goes first, because it may not migrate a domain that dwcp manages.
-    const theirs = hasPeer ? [await measure(PEER, byVirsh)] : [];
-    return compared(await measure('dwcp', byDwcp), theirs);
+    const peerMigrations = hasPeer ? [await measure(PEER, prepareVirshMigration)] : [];
+    return comparisonResult(await measure('dwcp', prepareDwcpMigration), peerMigrations);
   });
 }
 
 async function savedDomain(
   lab: LibvirtCluster,
   files: ServerFiles,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<string> {
   const a = lab.host('a');
   // These are copies, because libvirt changes their owner.
@@ -72,9 +75,9 @@ async function savedDomain(
   a.write(shared('xml'), domainXml());
   const ingredients = [files, domainXml().replaceAll(SHARED, ''), await a.virsh('version')];
   return await cachedGuest('server-domain', ingredients, async (draft) => {
-    say('booting the Debian server as a libvirt domain (once)');
+    report('booting the Debian server as a libvirt domain (once)');
     await copyToStorage(files.disk, shared('raw'));
-    const watch = watchOf(lab);
+    const watch = serverWatchOf(lab);
     try {
       await a.virsh('create', shared('xml'));
       await watch.boots();
@@ -112,44 +115,48 @@ function domainXml(): string {
 `;
 }
 
-function watchOf({ hosts }: LibvirtCluster): ServerWatch {
+function serverWatchOf({ hosts }: LibvirtCluster): ServerWatch {
   return new ServerWatch([], () => hosts.map((host) => serialFile(host, NAME)).filter(existsSync));
 }
 
 /** Restores the domain on host a, with a fresh disk. `prepare` returns the migration to time. */
-async function timed(lab: LibvirtCluster, saved: string, prepare: typeof byDwcp): Promise<Move> {
+async function timed(
+  lab: LibvirtCluster,
+  saved: string,
+  prepare: typeof prepareDwcpMigration,
+): Promise<MigrationResult> {
   const [a, b] = [lab.host('a'), lab.host('b')];
   for (const host of lab.hosts) rmSync(serialFile(host, NAME), { force: true });
   for (const file of ['state', 'raw']) await copyToStorage(join(saved, file), shared(file));
   await a.virsh('define', shared('xml'));
   await a.virsh('restore', shared('state'), '--xml', shared('xml'));
   const migrate = await prepare(lab);
-  const witness = serverWitness(watchOf(lab));
+  const observer = serverObserver(serverWatchOf(lab));
   const sentBytes = async () =>
     Number(await a.run('cat', '/sys/class/net/eth0/statistics/tx_bytes'));
-  let heardAtMs = Number.NaN;
+  let firstOutputAtMs = Number.NaN;
   const listening = setInterval(() => {
-    const isHeard = statSync(serialFile(b, NAME), { throwIfNoEntry: false })?.size;
-    if (isHeard && Number.isNaN(heardAtMs)) heardAtMs = performance.now();
+    const outputBytes = statSync(serialFile(b, NAME), { throwIfNoEntry: false })?.size;
+    if (outputBytes && Number.isNaN(firstOutputAtMs)) firstOutputAtMs = performance.now();
   }, LISTEN_MS);
   try {
-    await witness.before();
+    await observer.before();
     const bytesBefore = await sentBytes();
     const startedAtMs = performance.now();
     await migrate();
     const wholeMs = performance.now() - startedAtMs;
     const wireBytes = (await sentBytes()) - bytesBefore;
-    const { downtimeMs, fault } = await witness.after();
+    const { downtimeMs, fault } = await observer.after();
     assert(fault === null, `the guest is what it was: ${fault}`);
     await b.virsh('destroy', NAME);
-    return { runningMs: heardAtMs - startedAtMs, wholeMs, downtimeMs, wireBytes };
+    return { runningMs: firstOutputAtMs - startedAtMs, wholeMs, downtimeMs, wireBytes };
   } finally {
     clearInterval(listening);
-    witness.close();
+    observer.close();
   }
 }
 
-async function byDwcp(lab: LibvirtCluster): Promise<() => Promise<unknown>> {
+async function prepareDwcpMigration(lab: LibvirtCluster): Promise<() => Promise<unknown>> {
   await lab.client('a').adoptDomain({ name: NAME, sharedDisks: [shared('raw')] });
   return async () => {
     const receipt = await lab.client('a').migrate(NAME, { to: 'b' }, () => {});
@@ -158,19 +165,22 @@ async function byDwcp(lab: LibvirtCluster): Promise<() => Promise<unknown>> {
 }
 
 /** Leaves no definition at the destination, so that dwcp finds the hosts as they were. */
-async function byVirsh(lab: LibvirtCluster): Promise<() => Promise<unknown>> {
+async function prepareVirshMigration(lab: LibvirtCluster): Promise<() => Promise<unknown>> {
   const { address, uri } = lab.host('b');
   const addresses = ['--migrateuri', `tcp://${address}`, '--listen-address', address];
   return () => lab.host('a').virsh('migrate', '--live', ...addresses, NAME, uri);
 }
 
-function compared(ours: Move, theirs: readonly Move[]): BenchResult {
-  const figure = (what: string, unit: string, key: keyof Move): BenchResult => {
-    const peers = theirs.map((move) => pairwise(PEER, [ours[key]], [move[key]]));
+function comparisonResult(
+  ours: MigrationResult,
+  peerMigrations: readonly MigrationResult[],
+): BenchResult {
+  const figure = (what: string, unit: string, key: keyof MigrationResult): BenchResult => {
+    const peers = peerMigrations.map((migration) => pairwise(PEER, [ours[key]], [migration[key]]));
     return sideResult(`${DOMAIN_CASE}: ${what}`, unit, false, [ours[key]], peers);
   };
   const work = `${SERVER}, ${STORAGE}, 250 Mbit/s, a libvirt domain, default settings, first migration`;
-  const targets = theirs.flatMap(({ runningMs, downtimeMs }) => [
+  const targets = peerMigrations.flatMap(({ runningMs, downtimeMs }) => [
     atMost(`time / that of ${PEER}`, SERVER_RATIO_MAX, ours.runningMs / runningMs),
     atMost(`downtime in ms, at most that of ${PEER}`, downtimeMs, ours.downtimeMs),
   ]);

@@ -37,7 +37,8 @@ export function floorsOf(ours: Ours, choice: FloorChoice): readonly FloorSide[] 
 
 /** Null unless the floor ran. */
 export function floorOf(of: Ours, ours: SideRuns, sides: readonly SideRuns[]): Floor | null {
-  const times = ({ moves }: SideRuns) => moves.map((move) => move.runningMs);
+  const times = ({ moves: migrations }: SideRuns) =>
+    migrations.map((migration) => migration.runningMs);
   const steps = floorsOf(of, 'itemised').flatMap((floor) =>
     sides
       .filter(({ key }) => key === keyOf(floor))
@@ -59,6 +60,6 @@ export function verdictsWithFloor(result: BenchResult): string[] {
   if (measured === undefined || time?.met !== false || !time.what.startsWith('time')) return lines;
   const percent = Math.round(100 * (measured.ratio.median - 1));
   const distance = `${Math.abs(percent)} % ${percent < 0 ? 'below' : 'above'}`;
-  const remark = `dwcp is ${distance} the floor of ${Math.round(measured.median)} ms`;
-  return lines.with(0, `${lines[0]}; ${remark}`);
+  const comment = `dwcp is ${distance} the floor of ${Math.round(measured.median)} ms`;
+  return lines.with(0, `${lines[0]}; ${comment}`);
 }

@@ -2,16 +2,16 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { formatBytes } from '../../src/util/units.ts';
+import { serialFilesIn, tickObserver } from '../migration/guest-observer.ts';
 import type { VmRun } from '../migration/qemu-run.ts';
 import {
   bootAndSave,
-  serialFolderOf,
+  serialDirectoryOf,
   withPrivateRam,
   withRamIn,
   writerVm,
 } from '../migration/qemu-vm.ts';
-import { serialFilesIn, tickWitness } from '../migration/witness.ts';
-import { clientWitness } from '../wan/client-witness.ts';
+import { clientObserver } from '../wan/client-observer.ts';
 import { keyValueVm, saveGuest } from '../wan/guest.ts';
 import { realFiles } from '../wan/guest-content.ts';
 import { FILL_PERCENT, type GuestName } from './cases.ts';
@@ -21,17 +21,17 @@ import {
   type ServerFiles,
   ServerWatch,
   savedServer,
-  serverWitness,
+  serverObserver,
   withFreshDisk,
 } from './server.ts';
 
 /** Prepares the run of that name, for each kind of guest. */
 export type Guests = Partial<
-  Record<GuestName, (name: string) => Promise<Pick<VmRun, 'vm' | 'witness'>>>
+  Record<GuestName, (name: string) => Promise<Pick<VmRun, 'vm' | 'createObserver'>>>
 >;
 
 export interface GuestSite {
-  readonly folder: string;
+  readonly directory: string;
   /** Where shared RAM gets huge pages. */
   readonly ramDirectory: string;
   readonly onNote: (text: string) => void;
@@ -40,7 +40,7 @@ export interface GuestSite {
 const KEY_VALUE_LOAD = { name: 'key-value', seed: 1, operationsPerSec: 200, writeShare: 0.25 };
 
 export async function writerGuests(
-  { folder, ramDirectory, onNote }: GuestSite,
+  { directory, ramDirectory, onNote }: GuestSite,
   memoryBytes: number,
   dirtyBytesPerSec: number,
 ): Promise<Guests> {
@@ -49,22 +49,22 @@ export async function writerGuests(
   const saved = vmIn(
     await cachedGuest(`writer-${memoryBytes}`, ingredientsOf(machine), async (draft) => {
       onNote(`booting and filling the guest of ${formatBytes(memoryBytes)} (once)`);
-      await bootAndSave(withPrivateRam(vmIn(draft)), folder);
+      await bootAndSave(withPrivateRam(vmIn(draft)), directory);
     }),
   );
   const runOf = (vm: typeof saved) => async (name: string) => ({
     vm,
-    witness: () => tickWitness(serialFolderOf(folder, name)),
+    createObserver: () => tickObserver(serialDirectoryOf(directory, name)),
   });
   return { shared: runOf(withRamIn(saved, ramDirectory)), private: runOf(withPrivateRam(saved)) };
 }
 
 export async function keyValueGuests(
-  { folder, ramDirectory, onNote }: GuestSite,
+  { directory, ramDirectory, onNote }: GuestSite,
   memoryBytes: number,
   enterClient: readonly string[],
 ): Promise<Guests> {
-  const plan = { ...KEY_VALUE_LOAD, folder, memoryBytes, enterClient };
+  const plan = { ...KEY_VALUE_LOAD, directory, memoryBytes, enterClient };
   // The client derives the values that it expects from this machine's files.
   const ingredients = [
     ingredientsOf(await keyValueVm(plan)),
@@ -74,27 +74,34 @@ export async function keyValueGuests(
       sourceOf(new URL(`../wan/${name}.js`, import.meta.url)),
     ),
   ];
-  const stateFolder = await cachedGuest(`key-value-${memoryBytes}`, ingredients, async (draft) => {
-    onNote('booting and filling the key-value guest (once)');
-    await saveGuest({ ...plan, stateFolder: draft });
-  });
-  const saved = await keyValueVm({ ...plan, stateFolder });
+  const stateDirectory = await cachedGuest(
+    `key-value-${memoryBytes}`,
+    ingredients,
+    async (draft) => {
+      onNote('booting and filling the key-value guest (once)');
+      await saveGuest({ ...plan, stateDirectory: draft });
+    },
+  );
+  const saved = await keyValueVm({ ...plan, stateDirectory });
   const vm = withRamIn(saved, ramDirectory);
   const prepare = async () => {
     // The client would look for the guest where the last run left it, for half a minute.
     const [enter = '', ...args] = [...enterClient, 'ip', 'neighbour', 'flush', 'all'];
     execFileSync(enter, args);
-    return { vm, witness: () => clientWitness(saved, enterClient) };
+    return { vm, createObserver: () => clientObserver(saved, enterClient) };
   };
   return { 'key-value': prepare };
 }
 
 export async function serverGuests(site: GuestSite, files: ServerFiles): Promise<Guests> {
-  const { folder, onNote } = site;
-  const saved = await savedServer(files, folder, () => onNote('booting the Debian server (once)'));
+  const { directory, onNote } = site;
+  const saved = await savedServer(files, directory, () =>
+    onNote('booting the Debian server (once)'),
+  );
   const runOf = (layout: Layout) => async (name: string) => ({
-    vm: await withFreshDisk(saved, layout, folder),
-    witness: () => serverWitness(new ServerWatch([], serialFilesIn(serialFolderOf(folder, name)))),
+    vm: await withFreshDisk(saved, layout, directory),
+    createObserver: () =>
+      serverObserver(new ServerWatch([], serialFilesIn(serialDirectoryOf(directory, name)))),
   });
   return { server: runOf('aligned'), 'shifted-server': runOf('shifted') };
 }

@@ -6,15 +6,15 @@ import { linuxMachine } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept, type Form, listOf } from '../../src/util/input/form.ts';
-import { amount, whole, word } from '../../src/util/input/number.ts';
+import { byteAmount, integerInRange, keyword } from '../../src/util/input/number.ts';
+import { listOf, type Validator, validateInput } from '../../src/util/input/validator.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
-import { inVmFolder } from '../migration/vm-folder.ts';
-import { chosen } from '../settings.ts';
+import { withVmDirectory } from '../migration/vm-directory.ts';
+import { resolveSettings } from '../settings.ts';
 import { withGuestLan } from '../wan/guest-lan.ts';
 import {
   CASE_NAMES,
@@ -30,7 +30,7 @@ import { domainResult } from './domain.ts';
 import { FLOOR_CHOICES, type FloorChoice, floorsOf, verdictsWithFloor } from './floors.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
 import { caseResult } from './results.ts';
-import { describeMove } from './run-text.ts';
+import { describeMigration } from './run-text.ts';
 import { serverFiles } from './server.ts';
 
 const MIB = 2 ** 20;
@@ -57,7 +57,7 @@ const QUICK: typeof WHOLE = {
   'real-size': '160MiB',
   channels: '2',
 };
-const GUEST_SIZE = amount('160MiB to 1TiB, in whole 2 MiB', {
+const GUEST_SIZE = byteAmount('160MiB to 1TiB, in whole 2 MiB', {
   min: 160 * MIB,
   max: 2 ** 40,
   multipleOf: 2 * MIB,
@@ -72,25 +72,25 @@ export const headlineBench: Bench = {
 };
 
 async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
-  const set = chosen(options.quick ? QUICK : WHOLE, options.settings);
-  const list = <T>(key: keyof typeof set, form: Form<T>): readonly T[] => [
-    ...new Set(accept(listOf(form), key, set[key].split(','))),
+  const set = resolveSettings(options.quick ? QUICK : WHOLE, options.settings);
+  const list = <T>(key: keyof typeof set, form: Validator<T>): readonly T[] => [
+    ...new Set(validateInput(listOf(form), key, set[key].split(','))),
   ];
   const workload: Workload = {
-    memoryBytes: accept(GUEST_SIZE, 'size', set.size),
+    memoryBytes: validateInput(GUEST_SIZE, 'size', set.size),
     dirtyBytesPerSec: parseBytes(set.writes),
-    keyValueBytes: accept(GUEST_SIZE, 'real-size', set['real-size']),
-    mode: accept(word([...LINK_MODES, 'auto']), 'mode', set.mode),
-    encryptions: list('encryption', word(ENCRYPTIONS)),
-    channels: list('channels', whole({ min: 1, max: 64 })),
+    keyValueBytes: validateInput(GUEST_SIZE, 'real-size', set['real-size']),
+    mode: validateInput(keyword([...LINK_MODES, 'auto']), 'mode', set.mode),
+    encryptions: list('encryption', keyword(ENCRYPTIONS)),
+    channels: list('channels', integerInRange({ min: 1, max: 64 })),
   };
-  const names = list('cases', word([...CASE_NAMES, DOMAIN_CASE] as const));
+  const names = list('cases', keyword([...CASE_NAMES, DOMAIN_CASE] as const));
   const cases = names.flatMap((name) => (name === DOMAIN_CASE ? [] : [caseOf(name, workload)]));
-  const hasPeers = accept(word(['on', 'off']), 'peers', set.peers) === 'on';
-  const floors = accept(word([...FLOOR_CHOICES, 'auto'] as const), 'floors', set.floors);
+  const hasPeers = validateInput(keyword(['on', 'off']), 'peers', set.peers) === 'on';
+  const floors = validateInput(keyword([...FLOOR_CHOICES, 'auto'] as const), 'floors', set.floors);
   const sides = sidesOf(cases, hasPeers, floors === 'auto' ? (hasPeers ? 'on' : 'off') : floors);
-  const rounds = accept(whole({ min: 1, max: 100 }), 'runs', set.runs);
-  const askedBytes = set.small === '0' ? 0 : accept(GUEST_SIZE, 'small', set.small);
+  const rounds = validateInput(integerInRange({ min: 1, max: 100 }), 'runs', set.runs);
+  const askedBytes = set.small === '0' ? 0 : validateInput(GUEST_SIZE, 'small', set.small);
   const smallBytes = askedBytes < workload.memoryBytes ? askedBytes : 0;
   requireMounts();
   if (sides.some((side) => 'costs' in side)) buildFloor();
@@ -102,8 +102,8 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   if (needs('key-value')) await linuxMachine('kv', workload.keyValueBytes, '');
   options.onProgress('preparing the guests, which takes minutes the first time');
   const server = needs('server', 'shifted-server') ? await serverFiles() : null;
-  const measured = await inVmFolder((folder) => {
-    const plan = { folder, qemu, workload, sides, rounds, smallBytes, server, network: null };
+  const measured = await withVmDirectory((directory) => {
+    const plan = { directory, qemu, workload, sides, rounds, smallBytes, server, network: null };
     return needsLink ? measureOnLink(plan, options) : measure(plan, [], options);
   });
   const results = cases.map((of) => caseResult(of, measured, workload.memoryBytes - smallBytes));
@@ -165,7 +165,7 @@ async function measure(
     else if (report.type === 'measured') measured = report;
     else {
       const when = report.isSmall ? 'small VM' : `round ${report.round} of ${plan.rounds}`;
-      const lines = 'move' in report ? describeMove(report.move) : [`failed: ${report.error}`];
+      const lines = 'move' in report ? describeMigration(report.move) : [`failed: ${report.error}`];
       const [first, ...more] = lines;
       onProgress(`${when}: ${report.key.split(',', 1)}, ${report.name}: ${first}`);
       for (const line of more) onProgress(`    ${line}`);

@@ -8,16 +8,16 @@ import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
-import { moveByFloor } from '../migration/floor-run.ts';
+import { migrateWithBaseline } from '../migration/floor-run.ts';
 import { serveLabProcess } from '../migration/lab-process.ts';
 import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
 import {
   DOWNTIME_LIMIT_MS,
-  moveByAgents,
-  moveByQemu,
+  migrateWithAgents,
+  migrateWithQemu,
   type VmHosts,
-  type VmMove,
+  type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
 import {
@@ -33,10 +33,10 @@ import {
 import { type Guests, keyValueGuests, serverGuests, writerGuests } from './guests.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
 import type { ServerFiles } from './server.ts';
-import { undisturbed, withWarmMemory } from './warm-memory.ts';
+import { withPoolGrowthPaused, withWarmMemory } from './warm-memory.ts';
 
 export interface HeadlinePlan {
-  readonly folder: string;
+  readonly directory: string;
   readonly qemu: QemuBinary;
   readonly workload: Workload;
   /** In the order of a round. */
@@ -66,14 +66,14 @@ const AGENTS_BYTES = 2 ** 30;
 let runs = 0;
 
 async function runLab(plan: HeadlinePlan): Promise<void> {
-  const { folder, workload, smallBytes, network, server } = plan;
+  const { directory, workload, smallBytes, network, server } = plan;
   mountHugePages(plan);
-  writeTlsKey(folder);
+  writeTlsKey(directory);
   const local = plan.sides.filter(({ link }) => link === undefined);
   const remote = plan.sides.filter(({ link }) => link !== undefined);
   const hasSmall = local.length > 0 && smallBytes > 0;
   const onNote = (text: string): void => report({ type: 'note', text });
-  const site = { folder, ramDirectory: ramDirectory(plan), onNote };
+  const site = { directory, ramDirectory: ramDirectory(plan), onNote };
   // The guests boot side by side, because each keeps one core busy.
   const [smallWriters, ...all] = await Promise.all([
     hasSmall ? writerGuests(site, smallBytes, workload.dirtyBytesPerSec) : {},
@@ -130,8 +130,8 @@ function mountHugePages(plan: HeadlinePlan): void {
   execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'dwcp-bench', ramDirectory(plan)]);
 }
 
-function ramDirectory({ folder }: HeadlinePlan): string {
-  return join(folder, 'ram');
+function ramDirectory({ directory }: HeadlinePlan): string {
+  return join(directory, 'ram');
 }
 
 function sideOf(
@@ -146,24 +146,24 @@ function sideOf(
     runs += 1;
     const name = `run-${runs}`;
     const hosts = side.link === undefined ? LOOPBACK : setUp(side.link, plan);
-    const run = { name, hosts, folder: plan.folder, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-    const { witness, ...guest } = await prepare(name);
-    return { ...run, ...guest, witness: () => undisturbed(witness()) };
+    const run = { name, hosts, directory: plan.directory, maxDowntimeMs: DOWNTIME_LIMIT_MS };
+    const { createObserver, ...guest } = await prepare(name);
+    return { ...run, ...guest, createObserver: () => withPoolGrowthPaused(createObserver()) };
   };
   const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
   if ('costs' in side) {
     const way = { costs: side.costs, ramDirectory: hasSharedRam(side) ? ramDirectory(plan) : null };
-    const migrate = async () => moveByFloor(await next(), way);
+    const migrate = async () => migrateWithBaseline(await next(), way);
     return { ...named, candidates: [{ name: side.name, migrate }] };
   }
   if ('isHeld' in side) {
-    const migrate = async () => moveByDwcp(side, await next(), plan, cluster);
+    const migrate = async () => migrateWithDwcp(side, await next(), plan, cluster);
     return { ...named, candidates: [{ name: side.name, migrate }] };
   }
-  const tls = side.encryption === 'on' ? { tlsDirectory: plan.folder } : {};
+  const tls = side.encryption === 'on' ? { tlsDirectory: plan.directory } : {};
   const candidates = side.tunings.map(({ name, tuning }) => ({
     name,
-    migrate: async () => moveByQemu(await next(), { ...tuning, ...tls }),
+    migrate: async () => migrateWithQemu(await next(), { ...tuning, ...tls }),
   }));
   return { ...named, candidates };
 }
@@ -181,15 +181,17 @@ function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHo
 }
 
 /** A migration over a link gets new agents, which know nothing about the VM or the link. */
-function moveByDwcp(
+function migrateWithDwcp(
   side: Ours,
   run: VmRun,
   plan: HeadlinePlan,
   running: DemoCluster | null,
-): Promise<VmMove> {
+): Promise<VmMigration> {
   const way = { dataPath: hasSharedRam(side) ? 'direct' : 'stream', isHeld: side.isHeld } as const;
-  const move = (cluster: DemoCluster) => moveByAgents(run, cluster, way);
-  return running === null ? withCluster(plan, side.encryption, plan.network, move) : move(running);
+  const migrate = (cluster: DemoCluster) => migrateWithAgents(run, cluster, way);
+  return running === null
+    ? withCluster(plan, side.encryption, plan.network, migrate)
+    : migrate(running);
 }
 
 async function withCluster<T>(

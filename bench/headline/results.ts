@@ -3,7 +3,7 @@ import { assert } from '../../src/util/assert.ts';
 import type { BenchResult, Target } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { totalCpuMs } from '../migration/process-meter.ts';
-import type { VmMove } from '../migration/qemu-run.ts';
+import type { VmMigration } from '../migration/qemu-run.ts';
 import { atMost, pairwise } from '../statistics.ts';
 import { type Case, keyOf, type Match } from './cases.ts';
 import { floorOf } from './floors.ts';
@@ -13,7 +13,7 @@ import { HOSTS, secondsPerGb, TIMELINE_PARTS } from './run-text.ts';
 
 const MIB = 2 ** 20;
 const GIB = 2 ** 30;
-const LEAST = 0.001;
+const FIGURE_MIN = 0.001;
 const GROWTH_MIB_PER_GIB_MAX = 10;
 
 /** `furtherBytes` is how much larger the guest is than the small one. */
@@ -45,20 +45,24 @@ function matchResult(
   const peers = match.peers.flatMap(({ peer, ratioMax }) =>
     sides.filter(({ key }) => key === keyOf(peer)).map((runs) => ({ ...runs, ratioMax })),
   );
-  const figure = (what: string, unit: string, of: (move: VmMove) => number): BenchResult => {
+  const figure = (
+    what: string,
+    unit: string,
+    of: (migration: VmMigration) => number,
+  ): BenchResult => {
     const samples = ours.moves.map(of);
     // A cost can be too small to measure, and then has no ratio.
-    const theirs = peers.map((peer) =>
+    const peerResults = peers.map((peer) =>
       pairwise(
         peer.name,
         samples,
-        peer.moves.map((move) => Math.max(of(move), LEAST)),
+        peer.moves.map((migration) => Math.max(of(migration), FIGURE_MIN)),
       ),
     );
-    return sideResult(`${name}: ${what}`, unit, false, samples, theirs);
+    return sideResult(`${name}: ${what}`, unit, false, samples, peerResults);
   };
-  const total = figure(match.work, 'ms', (move) => move.runningMs);
-  const downtime = figure('downtime', 'ms', (move) => move.downtimeMs);
+  const total = figure(match.work, 'ms', (migration) => migration.runningMs);
+  const downtime = figure('downtime', 'ms', (migration) => migration.downtimeMs);
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
     ...peers.flatMap(({ name: peer, ratioMax }, index) => {
@@ -84,38 +88,42 @@ function matchResult(
     sideResult(`${name}: ${what}`, unit, false, samples);
   const details = [
     downtime,
-    figure("time until the source has ended, with dwcp's comparison", 'ms', (move) => move.wholeMs),
-    figure('processor time, guest included', 'ms', (move) => totalCpuMs(move.cpuMs)),
-    figure('sent', 'bytes', (move) => move.wireBytes),
+    figure(
+      "time until the source has ended, with dwcp's comparison",
+      'ms',
+      (migration) => migration.wholeMs,
+    ),
+    figure('processor time, guest included', 'ms', (migration) => totalCpuMs(migration.cpuMs)),
+    figure('sent', 'bytes', (migration) => migration.wireBytes),
     ...TIMELINE_PARTS.map(([key, part]) =>
-      figure(`timeline, ${part}`, 'ms', (move) => move.timeline[key]),
+      figure(`timeline, ${part}`, 'ms', (migration) => migration.timeline[key]),
     ),
     ...HOSTS.flatMap((host) => [
-      figure(`processor time of the ${host}`, 's/GB', (move) =>
-        secondsPerGb(move.loads[host], move),
+      figure(`processor time of the ${host}`, 's/GB', (migration) =>
+        secondsPerGb(migration.loads[host], migration),
       ),
-      figure(`processor time of the ${host}'s busiest thread`, 's/GB', (move) =>
-        secondsPerGb(move.loads[host].busiestThread, move),
+      figure(`processor time of the ${host}'s busiest thread`, 's/GB', (migration) =>
+        secondsPerGb(migration.loads[host].busiestThread, migration),
       ),
     ]),
-    ...(ours.moves.some((move) => move.indexedBytes > 0)
+    ...(ours.moves.some((migration) => migration.indexedBytes > 0)
       ? [
           alone(
             'read from storage by the source',
             'bytes',
-            ours.moves.map((move) => move.indexedBytes),
+            ours.moves.map((migration) => migration.indexedBytes),
           ),
           alone(
             'read from storage by the destination',
             'bytes',
-            ours.moves.map((move) => move.referencedBytes),
+            ours.moves.map((migration) => migration.referencedBytes),
           ),
         ]
       : []),
     alone(
       "an agent's private memory",
       'bytes',
-      ours.moves.map((move) => move.agentBytes),
+      ours.moves.map((migration) => migration.agentBytes),
     ),
     ...growth.map((mib) => alone("an agent's private memory per further GiB", 'MiB', [mib])),
     ...peers

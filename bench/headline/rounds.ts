@@ -1,11 +1,11 @@
 /** The order of the headline's migrations, and the search for each peer's best tuning. */
 import { DwcpError } from '../../src/util/errors.ts';
-import type { VmMove } from '../migration/qemu-run.ts';
+import type { VmMigration } from '../migration/qemu-run.ts';
 import { median } from '../statistics.ts';
 
 export interface Candidate {
   readonly name: string;
-  readonly migrate: () => Promise<VmMove>;
+  readonly migrate: () => Promise<VmMigration>;
 }
 
 /** dwcp or a peer in one setting. Only its fastest candidate counts. */
@@ -21,20 +21,20 @@ export interface SideRuns {
   /** The name of the fastest candidate. */
   readonly name: string;
   /** That candidate's migration in each round. */
-  readonly moves: readonly VmMove[];
+  readonly moves: readonly VmMigration[];
   /** The migrations that failed and were repeated. */
   readonly failures: number;
 }
 
 export type RoundEvent = { readonly round: number; readonly key: string; readonly name: string } & (
-  | { readonly move: VmMove }
+  | { readonly move: VmMigration }
   | { readonly error: string }
 );
 
 interface Race {
   readonly key: string;
   readonly isOnce: boolean;
-  runners: (Candidate & { readonly moves: VmMove[] })[];
+  runners: (Candidate & { readonly migrations: VmMigration[] })[];
   failures: number;
 }
 
@@ -53,7 +53,7 @@ export async function runInTurns(
     ({ key, candidates, isOnce = false }): Race => ({
       key,
       isOnce,
-      runners: candidates.map((candidate) => ({ ...candidate, moves: [] })),
+      runners: candidates.map((candidate) => ({ ...candidate, migrations: [] })),
       failures: 0,
     }),
   );
@@ -61,19 +61,19 @@ export async function runInTurns(
     for (const race of round % 2 === 1 ? races : races.toReversed()) {
       if (race.isOnce && round > 1) continue;
       for (const runner of race.runners) {
-        runner.moves.push(await attempt(race, runner, round, onEvent));
+        runner.migrations.push(await attempt(race, runner, round, onEvent));
       }
       const ranked = race.runners.toSorted((one, other) => timeOf(one) - timeOf(other));
       race.runners = ranked.slice(0, Math.ceil(ranked.length / 2));
     }
   }
   return races.flatMap(({ key, runners, failures }) =>
-    runners.slice(0, 1).map(({ name, moves }) => ({ key, name, moves, failures })),
+    runners.slice(0, 1).map(({ name, migrations }) => ({ key, name, moves: migrations, failures })),
   );
 }
 
-function timeOf({ moves }: { readonly moves: readonly VmMove[] }): number {
-  return median(moves.map((move) => move.runningMs));
+function timeOf({ migrations }: { readonly migrations: readonly VmMigration[] }): number {
+  return median(migrations.map((migration) => migration.runningMs));
 }
 
 /** Damage by dwcp is a failed assertion and no `DwcpError`, so it ends the benchmark. */
@@ -82,12 +82,12 @@ async function attempt(
   { name, migrate }: Candidate,
   round: number,
   onEvent: (event: RoundEvent) => void,
-): Promise<VmMove> {
+): Promise<VmMigration> {
   for (let count = 1; ; count += 1) {
     try {
-      const move = await migrate();
-      onEvent({ round, key: race.key, name, move });
-      return move;
+      const migration = await migrate();
+      onEvent({ round, key: race.key, name, move: migration });
+      return migration;
     } catch (error) {
       if (!(error instanceof DwcpError) || count === ATTEMPTS_MAX) throw error;
       race.failures += 1;

@@ -1,6 +1,6 @@
 /** Describes one migration while the benchmark runs. */
 import { formatBytes } from '../../src/util/units.ts';
-import type { VmMove } from '../migration/qemu-run.ts';
+import type { VmMigration } from '../migration/qemu-run.ts';
 import type { Timeline } from '../migration/timeline.ts';
 
 export const HOSTS = ['source', 'destination'] as const;
@@ -12,12 +12,15 @@ export const TIMELINE_PARTS: readonly (readonly [keyof Timeline, string])[] = [
 ];
 
 /** Per GB of the VM's memory, which is the same for all sides, whatever they send. */
-export function secondsPerGb({ cpuMs }: { readonly cpuMs: number }, move: VmMove): number {
-  return cpuMs / 1000 / (move.memoryBytes / 1e9);
+export function secondsPerGb(
+  { cpuMs }: { readonly cpuMs: number },
+  migration: VmMigration,
+): number {
+  return cpuMs / 1000 / (migration.memoryBytes / 1e9);
 }
 
-export function describeMove(move: VmMove): string[] {
-  const { runningMs, downtimeMs, wireBytes, agentBytes, indexedBytes, referencedBytes } = move;
+export function describeMigration(migration: VmMigration): string[] {
+  const { runningMs, downtimeMs, wireBytes, agentBytes, indexedBytes, referencedBytes } = migration;
   const facts = [
     `${Math.round(runningMs)} ms, downtime ${Math.round(downtimeMs)} ms`,
     `${formatBytes(wireBytes)} sent`,
@@ -25,11 +28,13 @@ export function describeMove(move: VmMove): string[] {
       `${formatBytes(indexedBytes)} indexed, ${formatBytes(referencedBytes)} by reference`,
     agentBytes > 0 && `agent ${formatBytes(agentBytes)}`,
   ];
-  const parts = TIMELINE_PARTS.map(([key, part]) => `${part} ${Math.round(move.timeline[key])}`);
+  const parts = TIMELINE_PARTS.map(
+    ([key, part]) => `${part} ${Math.round(migration.timeline[key])}`,
+  );
   const loads = HOSTS.map((host) => {
-    const load = move.loads[host];
+    const load = migration.loads[host];
     const [all, busiest] = [load, load.busiestThread].map((of) =>
-      secondsPerGb(of, move).toFixed(2),
+      secondsPerGb(of, migration).toFixed(2),
     );
     return `${host} ${all} (busiest thread ${busiest}, ${load.busiestThread.name})`;
   });

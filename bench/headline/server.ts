@@ -7,15 +7,15 @@ import { promisify } from 'node:util';
 import { demoQemu, runScript } from '../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
+import type { GuestObserver } from '../migration/guest-observer.ts';
 import {
   killVm,
   launchVm,
   type SavedVm,
   saveVm,
-  serialFolderOf,
+  serialDirectoryOf,
   withOneSerialFile,
 } from '../migration/qemu-vm.ts';
-import type { Witness } from '../migration/witness.ts';
 import { until } from '../until.ts';
 import { SERVER_BYTES } from './cases.ts';
 import { cachedGuest, ingredientsOf } from './guest-cache.ts';
@@ -55,7 +55,7 @@ export async function serverFiles(): Promise<ServerFiles> {
 
 export async function savedServer(
   files: ServerFiles,
-  folder: string,
+  directoryPath: string,
   onBoot: () => void,
 ): Promise<SavedServer> {
   const args = withOneSerialFile([
@@ -73,7 +73,7 @@ export async function savedServer(
     onBoot();
     const [aligned, shifted] = [join(draft, 'aligned'), join(draft, 'shifted')];
     await copyToStorage(files.disk, aligned);
-    await bootAndSave(withDisk(vmIn(draft), aligned, 'aligned'), folder);
+    await bootAndSave(withDisk(vmIn(draft), aligned, 'aligned'), directoryPath);
     const shift = [`seek=${OFFSET_BYTES.shifted}`, 'oflag=seek_bytes', 'conv=sparse,fsync'];
     await run('dd', [`if=${aligned}`, `of=${shifted}`, 'bs=64K', ...shift]);
     // Direct I/O needs whole pages.
@@ -86,9 +86,9 @@ export async function savedServer(
 export async function withFreshDisk(
   { vm, directory }: SavedServer,
   layout: Layout,
-  folder: string,
+  directoryPath: string,
 ): Promise<SavedVm> {
-  const path = join(folder, 'server.raw');
+  const path = join(directoryPath, 'server.raw');
   rmSync(path, { force: true });
   await copyToStorage(join(directory, layout), path);
   return withDisk(vm, path, layout);
@@ -110,9 +110,9 @@ function withDisk(vm: SavedVm, path: string, layout: Layout): SavedVm {
   return { ...vm, args: [...vm.args, '-drive', drive], sharedDisks: [path] };
 }
 
-async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
-  const watch = new ServerWatch([serialFolderOf(folder, 'boot-server')]);
-  const { running, qmp } = await launchVm(vm, folder, 'boot-server', []);
+async function bootAndSave(vm: SavedVm, directory: string): Promise<void> {
+  const watch = new ServerWatch([serialDirectoryOf(directory, 'boot-server')]);
+  const { running, qmp } = await launchVm(vm, directory, 'boot-server', []);
   try {
     await watch.boots();
     await saveVm(qmp, vm.statePath);
@@ -145,7 +145,7 @@ export class ServerWatch extends TickWatch {
 }
 
 /** The guest's ticks give the downtime, and its transactions show that database and disk still work. */
-export function serverWitness(watch: ServerWatch): Witness {
+export function serverObserver(watch: ServerWatch): GuestObserver {
   return {
     before: async () => {
       await watch.serves(TRANSACTIONS.asProof);

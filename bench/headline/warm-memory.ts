@@ -10,7 +10,7 @@ import { execFile } from 'node:child_process';
 import { rmSync, truncateSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { promisify } from 'node:util';
-import type { Testimony, Witness } from '../migration/witness.ts';
+import type { GuestObservation, GuestObserver } from '../migration/guest-observer.ts';
 
 const HUGE_PAGE_BYTES = 2 * 2 ** 20;
 const BALANCE_EVERY_MS = 20;
@@ -19,24 +19,26 @@ const GROWTH_BYTES_MIN = 64 * 2 ** 20;
 
 const run = promisify(execFile);
 
-let growing: Promise<unknown> | null = null;
+let pendingGrowth: Promise<unknown> | null = null;
 let isTiming = false;
 
 /** Keeps the pool from growing while the witness watches, because that takes a core. */
-export function undisturbed<Seen extends Testimony>(witness: Witness<Seen>): Witness<Seen> {
+export function withPoolGrowthPaused<Seen extends GuestObservation>(
+  observer: GuestObserver<Seen>,
+): GuestObserver<Seen> {
   return {
     before: async () => {
-      await witness.before();
+      await observer.before();
       isTiming = true;
-      await growing;
+      await pendingGrowth;
     },
     after: () => {
       isTiming = false;
-      return witness.after();
+      return observer.after();
     },
     close: () => {
       isTiming = false;
-      witness.close();
+      observer.close();
     },
   };
 }
@@ -52,7 +54,7 @@ export async function withWarmMemory<T>(
   const mostBytes = count * HUGE_PAGE_BYTES;
   let sizeBytes = mostBytes;
   const balance = (): void => {
-    if (growing !== null) return;
+    if (pendingGrowth !== null) return;
     const surplusBytes = Math.trunc((freemem() - levelBytes) / HUGE_PAGE_BYTES) * HUGE_PAGE_BYTES;
     const wantedBytes = Math.max(0, Math.min(mostBytes, sizeBytes + surplusBytes));
     if (wantedBytes < sizeBytes) {
@@ -61,9 +63,9 @@ export async function withWarmMemory<T>(
     } else if (!isTiming && wantedBytes >= sizeBytes + GROWTH_BYTES_MIN) {
       // Unlike a write, this takes the pages without clearing them.
       const range = ['--offset', `${sizeBytes}`, '--length', `${wantedBytes - sizeBytes}`];
-      growing = run('fallocate', [...range, path]).then(() => {
+      pendingGrowth = run('fallocate', [...range, path]).then(() => {
         sizeBytes = wantedBytes;
-        growing = null;
+        pendingGrowth = null;
       });
     }
   };
@@ -72,7 +74,7 @@ export async function withWarmMemory<T>(
     return await work();
   } finally {
     clearInterval(timer);
-    await growing;
+    await pendingGrowth;
     rmSync(path);
   }
 }

@@ -6,7 +6,7 @@ import { assert } from '../../src/util/assert.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { atLeast } from '../statistics.ts';
-import { lies, type MeasureEffort, measureLink, run, withServer } from './measure.ts';
+import { type MeasureEffort, measureLink, run, shapeMismatches, withServer } from './measure.ts';
 
 interface Plan {
   readonly repetitions: number;
@@ -55,13 +55,15 @@ type Progress = BenchRunOptions['onProgress'];
 async function measureCeiling(plan: Plan, onProgress: Progress): Promise<readonly BenchResult[]> {
   const name = `no rate limit, ${CEILING_ROUND_TRIP_MS} ms: iperf3 -P ${STREAMS} -C cubic`;
   const shape = link({ rateBitsPerSec: 0, roundTripMs: CEILING_ROUND_TRIP_MS });
-  const carried = await repeat(plan, () => withWan({ profile: shape }, (wan) => tcp(wan, plan)));
-  const rates = carried.map(({ gbitPerSec }) => gbitPerSec);
+  const throughputSamples = await repeat(plan, () =>
+    withWan({ profile: shape }, (wan) => tcp(wan, plan)),
+  );
+  const rates = throughputSamples.map(({ gbitPerSec }) => gbitPerSec);
   onProgress(`${name}: ${rates.map(formatFigure).join(', ')} Gbit/s`);
   const side = sideResult(name, 'Gbit/s', true, rates);
   const fastest = Math.max(...Object.values(PROFILES).map((each) => each.rateBitsPerSec)) / GBIT;
   const target = atLeast('Gbit/s, the fastest profile', fastest, side.ours.median);
-  return [{ ...side, targets: [target] }, cpuResult(name, carried)];
+  return [{ ...side, targets: [target] }, cpuResult(name, throughputSamples)];
 }
 
 async function measureProfile(
@@ -73,7 +75,7 @@ async function measureProfile(
   const runs = await repeat(plan, () =>
     withWan({ profile }, async (wan) => {
       const measured = await measureLink(wan, plan.effort);
-      const found = lies(claim, measured);
+      const found = shapeMismatches(claim, measured);
       assert(found.length === 0 || plan === PLANS.quick, `${profile} lies: ${found.join('; ')}`);
       return { measured, carried: await tcp(wan, plan) };
     }),
@@ -92,7 +94,7 @@ async function measureProfile(
     }),
     cpuResult(
       `${profile}: iperf3 -P ${STREAMS} -C cubic`,
-      runs.map(({ carried }) => carried),
+      runs.map(({ carried: throughputSamples }) => throughputSamples),
     ),
   ];
   if (claim.lossPercent === 0) return results;
@@ -104,7 +106,7 @@ async function measureProfile(
   return [...results, loss];
 }
 
-interface Carried {
+interface ThroughputSample {
   readonly gbitPerSec: number;
   /** The CPU time of the link's process, which includes the receiving host's TCP work. */
   readonly cpuSecondsPerGbit: number;
@@ -114,23 +116,23 @@ const iperfSchema = z.object({
   end: z.object({ sum_received: z.object({ bits_per_second: z.number() }) }),
 });
 
-async function tcp(wan: Wan, { tcpSeconds }: Plan): Promise<Carried> {
+async function tcp(wan: Wan, { tcpSeconds }: Plan): Promise<ThroughputSample> {
   const before = await wan.stats();
   const flags = ['-J', '-P', `${STREAMS}`, '-C', 'cubic', '-t', `${tcpSeconds}`];
   const client = [...wan.enter.a, 'iperf3', '-c', wan.addresses.b, ...flags];
-  const said = await withServer(wan, [], () => run(client));
+  const output = await withServer(wan, [], () => run(client));
   const after = await wan.stats();
   const bits = 8 * (after.ab.deliveredBytes - before.ab.deliveredBytes);
-  const { end } = iperfSchema.parse(JSON.parse(said));
+  const { end } = iperfSchema.parse(JSON.parse(output));
   return {
     gbitPerSec: end.sum_received.bits_per_second / GBIT,
     cpuSecondsPerGbit: (after.cpuSeconds - before.cpuSeconds) / (bits / GBIT),
   };
 }
 
-function cpuResult(of: string, carried: readonly Carried[]): BenchResult {
-  const spent = carried.map(({ cpuSecondsPerGbit }) => cpuSecondsPerGbit);
-  return sideResult(`${of}: CPU of the link`, 's/Gbit', false, spent);
+function cpuResult(of: string, throughputSamples: readonly ThroughputSample[]): BenchResult {
+  const cpuCosts = throughputSamples.map(({ cpuSecondsPerGbit }) => cpuSecondsPerGbit);
+  return sideResult(`${of}: CPU of the link`, 's/Gbit', false, cpuCosts);
 }
 
 async function repeat<T>({ repetitions }: Plan, work: () => Promise<T>): Promise<readonly T[]> {

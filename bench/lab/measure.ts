@@ -43,10 +43,10 @@ const INTERVAL_SEC = 0.25;
 const SOCKET_BYTES_MAX = 2 ** 22;
 const HINT = 'apt-get install -y iperf3 iputils-ping';
 /** iperf3 gets top priority, or a busy machine would limit the endpoints before the link does. */
-const EAGER = ['nice', '-n', '-20'];
-const SAID_MAX = 500;
+const TOP_PRIORITY_PREFIX = ['nice', '-n', '-20'];
+const OUTPUT_CHARS_MAX = 500;
 const SERVER_WITHIN_MS = 5000;
-const UNGREETED = 'unable to read from stream socket';
+const LOST_GREETING_ERROR = 'unable to read from stream socket';
 const GREETINGS_MAX = 3;
 
 export async function measureLink(wan: Wan, effort: MeasureEffort): Promise<MeasuredLink> {
@@ -75,7 +75,7 @@ export async function measureLink(wan: Wan, effort: MeasureEffort): Promise<Meas
 /**
  * Lists the ways in which the measurements contradict the configured shape. Empty if they agree.
  */
-export function lies(claim: WanShape, measured: MeasuredLink): readonly string[] {
+export function shapeMismatches(claim: WanShape, measured: MeasuredLink): readonly string[] {
   const found: string[] = [];
   const tolerance = ROUND_TRIP_TOLERANCE;
   const late = measured.roundTripMs - claim.roundTripMs;
@@ -111,8 +111,8 @@ function lossDeviation({ lossPercent, burstPackets }: WanShape, packets: number)
 /** Returns the median round trip, since scheduling sometimes delays a packet. */
 async function ping(wan: Wan, count: number): Promise<number> {
   const args = ['ping', '-n', '-c', `${count}`, '-i', `${PING_INTERVAL_SEC}`, wan.addresses.b];
-  const said = await run([...wan.enter.a, ...args]);
-  const times = [...said.matchAll(/time=([\d.]+) ms/g)].map((match) => Number(match[1]));
+  const output = await run([...wan.enter.a, ...args]);
+  const times = [...output.matchAll(/time=([\d.]+) ms/g)].map((match) => Number(match[1]));
   assert(times.length > count / 2, `ping got ${times.length} of ${count} answers`);
   return median(times);
 }
@@ -140,30 +140,30 @@ async function udp(wan: Wan, plan: UdpRun): Promise<UdpReport> {
   const { seconds, payloadBytes, bitsPerSec } = plan;
   const flags = ['-u', '-J', '-t', `${seconds}`, '-l', `${payloadBytes}`, '-b', `${bitsPerSec}`];
   const argv = [...flags, '-w', `${socketBytes()}`, '-i', `${INTERVAL_SEC}`, '--get-server-output'];
-  const client = [...wan.enter.a, ...EAGER, 'iperf3', '-c', wan.addresses.b, ...argv];
-  const said = await untilGreeted(() =>
+  const client = [...wan.enter.a, ...TOP_PRIORITY_PREFIX, 'iperf3', '-c', wan.addresses.b, ...argv];
+  const output = await retryOnLostGreeting(() =>
     withServer(wan, ['-J', '-i', `${INTERVAL_SEC}`], () => run(client)),
   );
-  const { end, intervals, server_output_json: server } = iperfSchema.parse(JSON.parse(said));
+  const { end, intervals, server_output_json: server } = iperfSchema.parse(JSON.parse(output));
   return {
     packets: end.sum.packets,
     lost: end.sum.lost_packets,
     intervals: intervals.flatMap(({ sum }, index) => {
-      const there = server.intervals[index]?.sum;
-      if (there === undefined) return [];
-      return [{ sent: sum.bits_per_second, received: there.bits_per_second }];
+      const serverInterval = server.intervals[index]?.sum;
+      if (serverInterval === undefined) return [];
+      return [{ sent: sum.bits_per_second, received: serverInterval.bits_per_second }];
     }),
   };
 }
 
 /** iperf3 sends its UDP greeting only once, and a lossy link may drop that packet like any other. */
-async function untilGreeted(iperf: () => Promise<string>): Promise<string> {
+async function retryOnLostGreeting(iperf: () => Promise<string>): Promise<string> {
   for (let greetings = 1; greetings < GREETINGS_MAX; greetings += 1) {
-    const said = await iperf().catch((error: Error) => {
-      if (!error.message.includes(UNGREETED)) throw error;
-      return UNGREETED;
+    const output = await iperf().catch((error: Error) => {
+      if (!error.message.includes(LOST_GREETING_ERROR)) throw error;
+      return LOST_GREETING_ERROR;
     });
-    if (!said.includes(UNGREETED)) return said;
+    if (!output.includes(LOST_GREETING_ERROR)) return output;
   }
   return iperf();
 }
@@ -182,7 +182,14 @@ export async function withServer<T>(
   flags: readonly string[],
   work: () => Promise<T>,
 ): Promise<T> {
-  const [command = '', ...args] = [...wan.enter.b, ...EAGER, 'iperf3', '-s', '-1', ...flags];
+  const [command = '', ...args] = [
+    ...wan.enter.b,
+    ...TOP_PRIORITY_PREFIX,
+    'iperf3',
+    '-s',
+    '-1',
+    ...flags,
+  ];
   const server = spawn(command, args, { stdio: 'ignore' });
   server.once('error', () => undefined); // `listening` reports the failure.
   try {
@@ -194,14 +201,14 @@ export async function withServer<T>(
 }
 
 /** Matches port 5201 (0x1451) in state LISTEN in /proc/net/tcp. */
-const LISTENS = /:1451 [0-9A-F]+:0000 0A /;
+const LISTENING_SOCKET_PATTERN = /:1451 [0-9A-F]+:0000 0A /;
 
 async function listening(pid: number): Promise<void> {
   const deadlineMs = performance.now() + SERVER_WITHIN_MS;
   const sockets = (): string =>
     ['tcp', 'tcp6'].map((file) => readFileSync(`/proc/${pid}/net/${file}`, 'utf8')).join('');
   try {
-    while (!LISTENS.test(sockets())) {
+    while (!LISTENING_SOCKET_PATTERN.test(sockets())) {
       if (performance.now() > deadlineMs) throw new Error('nothing listens');
       await new Promise((resolve) => setTimeout(resolve, 10));
     }
@@ -218,8 +225,8 @@ export async function run(argv: readonly string[]): Promise<string> {
     // ping may exit with 1 after packet loss, and its output is still valid.
     const { stdout, stderr } = cause as { readonly stdout?: string; readonly stderr?: string };
     if (stdout?.includes('packets transmitted') === true) return stdout;
-    const said = `${stderr || stdout || cause}`.slice(-SAID_MAX);
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${argv.join(' ')}: ${said}`, {
+    const output = `${stderr || stdout || cause}`.slice(-OUTPUT_CHARS_MAX);
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${argv.join(' ')}: ${output}`, {
       hint: HINT,
       cause,
     });

@@ -7,14 +7,14 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, pairwise } from '../statistics.ts';
 import {
   type GuestPlan,
-  type Move,
+  type MigrationResult,
+  type MigrationRoute,
   type RelayLab,
   VM,
-  type Way,
   withRelayLab,
 } from './relay-lab.ts';
 
@@ -52,8 +52,8 @@ const MIB = 2 ** 20;
 
 interface Turns {
   readonly peer: string;
-  readonly relay: Move[];
-  readonly direct: Move[];
+  readonly relay: MigrationResult[];
+  readonly direct: MigrationResult[];
 }
 
 export const libvirtBench: Bench = {
@@ -61,7 +61,7 @@ export const libvirtBench: Bench = {
   describe: 'virsh migrate of a VM with its disk, through two relays and without them (needs root)',
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
-    const asked = chosen(quick ? QUICK : FULL, settings);
+    const asked = resolveSettings(quick ? QUICK : FULL, settings);
     const [runs, timeoutMs] = [Number(asked.runs), Number(asked.patience) * 1000];
     const [diskBytes, usedBytes] = [parseBytes(asked.disk), parseBytes(asked.used)];
     if (!(runs >= 1 && timeoutMs > 0 && usedBytes > 0 && usedBytes <= diskBytes)) {
@@ -89,8 +89,8 @@ export const libvirtBench: Bench = {
       );
       results.push(
         ...(timeRatio === null
-          ? finishing(name, turns, asked.patience)
-          : compared(name, turns, each)),
+          ? completionResults(name, turns, asked.patience)
+          : comparisonResults(name, turns, each)),
       );
     }
     return benchDocument('libvirt', results);
@@ -108,7 +108,7 @@ async function takeTurns(
   lab: RelayLab,
   runs: number,
   timeoutMs: number | null,
-  say: BenchRunOptions['onProgress'],
+  report: BenchRunOptions['onProgress'],
 ): Promise<Turns> {
   const congestion = await lab.source.host.run('cat', '/proc/sys/net/ipv4/tcp_congestion_control');
   const peer = `libvirt ${await lab.source.host.virsh('--version')} alone, ${congestion}`;
@@ -117,18 +117,23 @@ async function takeTurns(
     await lab.startRelays();
     for (const way of ['relay', 'direct'] as const) {
       await lab.restoreHoles();
-      const move = await moveWithin(lab, way === 'relay' ? 'sockets' : way, timeoutMs);
-      const end = move.error === null ? `downtime ${Math.round(move.downtimeMs)} ms` : 'given up';
-      say(
-        `${way} run ${run}: ${Math.round(move.totalMs)} ms, ${formatBytes(move.linkBytes)}, ${end}`,
+      const migration = await migrateWithTimeout(lab, way === 'relay' ? 'sockets' : way, timeoutMs);
+      const end =
+        migration.error === null ? `downtime ${Math.round(migration.downtimeMs)} ms` : 'given up';
+      report(
+        `${way} run ${run}: ${Math.round(migration.totalMs)} ms, ${formatBytes(migration.linkBytes)}, ${end}`,
       );
-      turns[way].push(move);
+      turns[way].push(migration);
     }
   }
   return turns;
 }
 
-async function moveWithin(lab: RelayLab, way: Way, timeoutMs: number | null): Promise<Move> {
+async function migrateWithTimeout(
+  lab: RelayLab,
+  way: MigrationRoute,
+  timeoutMs: number | null,
+): Promise<MigrationResult> {
   const { source } = lab;
   let isGivenUp = false;
   const giveUp = (): void => {
@@ -137,23 +142,23 @@ async function moveWithin(lab: RelayLab, way: Way, timeoutMs: number | null): Pr
     source.host.virsh('domjobabort', VM).catch(() => {});
   };
   const timer = timeoutMs === null ? undefined : setTimeout(giveUp, timeoutMs);
-  const move = await lab.move(way).finally(() => clearTimeout(timer));
-  assert(move.error === null || isGivenUp, `a move failed: ${move.error}`);
-  return move;
+  const migration = await lab.migrate(way).finally(() => clearTimeout(timer));
+  assert(migration.error === null || isGivenUp, `a move failed: ${migration.error}`);
+  return migration;
 }
 
-function compared(name: string, turns: Turns, { link, timeRatio }: Case): BenchResult[] {
+function comparisonResults(name: string, turns: Turns, { link, timeRatio }: Case): BenchResult[] {
   const figure = (
     what: string,
     unit: string,
-    key: Exclude<keyof Move, 'error'>,
+    key: Exclude<keyof MigrationResult, 'error'>,
     target: number | null,
   ): BenchResult => {
-    const ours = turns.relay.map((move) => move[key]);
+    const ours = turns.relay.map((migration) => migration[key]);
     const peer = pairwise(
       turns.peer,
       ours,
-      turns.direct.map((move) => move[key]),
+      turns.direct.map((migration) => migration[key]),
     );
     const targets =
       target === null ? [] : [atMost('ratio to libvirt alone', target, peer.ratio.median)];
@@ -166,10 +171,11 @@ function compared(name: string, turns: Turns, { link, timeRatio }: Case): BenchR
   ];
 }
 
-function finishing(name: string, turns: Turns, seconds: string): BenchResult[] {
-  const finished = (moves: readonly Move[]): number =>
-    moves.filter(({ error }) => error === null).length;
-  const times = (moves: readonly Move[]): number[] => moves.map(({ totalMs }) => totalMs);
+function completionResults(name: string, turns: Turns, seconds: string): BenchResult[] {
+  const finished = (migrations: readonly MigrationResult[]): number =>
+    migrations.filter(({ error }) => error === null).length;
+  const times = (migrations: readonly MigrationResult[]): number[] =>
+    migrations.map(({ totalMs }) => totalMs);
   const { relay, direct } = turns;
   const peer = pairwise(
     `${turns.peer}: ${finished(direct)} of ${direct.length} finished`,

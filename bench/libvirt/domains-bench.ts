@@ -5,7 +5,7 @@ import { DwcpError } from '../../src/util/errors.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
 import { until } from '../until.ts';
 import { type DomainPlan, imageOf, serialFile } from './cluster/domains.ts';
@@ -40,7 +40,7 @@ interface Case {
   readonly timeRatioMax: number;
 }
 
-interface Move {
+interface MigrationResult {
   readonly totalMs: number;
   /** From the guest's last serial output at the source to its first at the destination. */
   readonly downtimeMs: number;
@@ -48,20 +48,20 @@ interface Move {
   readonly linkBytes: number;
 }
 
-type Turns = Readonly<Record<'dwcp' | 'virsh', Move[]>>;
+type Turns = Readonly<Record<'dwcp' | 'virsh', MigrationResult[]>>;
 
 export const libvirtDomainsBench: Bench = {
   name: 'libvirt-domains',
   describe: "dwcp's migration of a libvirt domain, beside virsh migrate (needs root)",
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
-    const asked = chosen(quick ? QUICK : FULL, settings);
+    const asked = resolveSettings(quick ? QUICK : FULL, settings);
     const results: BenchResult[] = [];
     for (const each of asked.cases.split(',').map((name) => caseOf(name, asked))) {
       await withLibvirtCluster({ ...LAB, ...each.lab }, async (lab) => {
         const turns = await takeTurns(lab, each, (line) => onProgress(`${each.name}: ${line}`));
         const peer = `virsh migrate --live, libvirt ${await lab.host('a').virsh('--version')}`;
-        results.push(...compared(each, peer, turns));
+        results.push(...comparisonResults(each, peer, turns));
       });
     }
     return benchDocument('libvirt-domains', results);
@@ -103,7 +103,7 @@ function caseOf(name: string, asked: typeof FULL): Case {
 async function takeTurns(
   lab: LibvirtCluster,
   each: Case,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<Turns> {
   const turns: Turns = { dwcp: [], virsh: [] };
   let [from, to] = [lab.host('a'), lab.host('b')];
@@ -118,12 +118,17 @@ async function takeTurns(
       // No copy of the disk is left at the destination, where it would save dwcp most of the work.
       rmSync(image(to), { force: true });
       if (each.image !== null) await whilePaused(from, () => digHoles(from, each));
-      const move = await (side === 'dwcp' ? byDwcp : byVirsh)(lab, each, from, to);
-      const { totalMs, downtimeMs, linkBytes } = move;
-      say(
+      const migration = await (side === 'dwcp' ? migrateWithDwcp : migrateWithVirsh)(
+        lab,
+        each,
+        from,
+        to,
+      );
+      const { totalMs, downtimeMs, linkBytes } = migration;
+      report(
         `${side} run ${run}: ${Math.round(totalMs)} ms, downtime ${Math.round(downtimeMs)} ms, ${formatBytes(linkBytes)} over the WAN`,
       );
-      turns[side].push(move);
+      turns[side].push(migration);
       const plan = each.image;
       if (plan !== null) {
         const bad = await whilePaused(to, async () => badBlocks(image(from), image(to), plan));
@@ -137,9 +142,14 @@ async function takeTurns(
 }
 
 /** The domain is managed only for this migration, because the hook refuses virsh's. */
-async function byDwcp(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
+async function migrateWithDwcp(
+  lab: LibvirtCluster,
+  each: Case,
+  from: LabHost,
+  to: LabHost,
+): Promise<MigrationResult> {
   await lab.client(from.name).adoptDomain({ name: VM });
-  const move = await timed(lab, from, to, async () => {
+  const migration = await timed(lab, from, to, async () => {
     const options = { to: to.name, disks: 'copy' } as const;
     const receipt = await lab.client(from.name).migrate(VM, options, () => {});
     const path = each.domain.sharedRam === undefined ? 'stream' : 'direct';
@@ -147,10 +157,15 @@ async function byDwcp(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHos
     assert(receipt.verified === true, `the memory is not verified: ${receipt.unverifiedReason}`);
   });
   await lab.client(to.name).releaseGuest(VM);
-  return move;
+  return migration;
 }
 
-async function byVirsh(lab: LibvirtCluster, each: Case, from: LabHost, to: LabHost): Promise<Move> {
+async function migrateWithVirsh(
+  lab: LibvirtCluster,
+  each: Case,
+  from: LabHost,
+  to: LabHost,
+): Promise<MigrationResult> {
   const flags = ['--live', '--persistent', '--undefinesource'];
   if (each.image !== null) {
     const path = imageOf(each.domain);
@@ -168,14 +183,14 @@ async function timed(
   from: LabHost,
   to: LabHost,
   migrate: () => Promise<unknown>,
-): Promise<Move> {
+): Promise<MigrationResult> {
   const serial = (host: LabHost) => statSync(serialFile(host, VM), { throwIfNoEntry: false });
   await lab.countsOn(from.name, VM, 25);
   const sizeBefore = serial(to)?.size ?? 0;
-  let heardMs = Number.NaN;
+  let firstOutputAtMs = Number.NaN;
   const listening = setInterval(() => {
     const { size = 0, mtimeMs = 0 } = serial(to) ?? {};
-    if (size > sizeBefore && Number.isNaN(heardMs)) heardMs = mtimeMs;
+    if (size > sizeBefore && Number.isNaN(firstOutputAtMs)) firstOutputAtMs = mtimeMs;
   }, LISTEN_MS);
   try {
     const [bytesBefore, beganMs] = [await wanBytes(lab.network), performance.now()];
@@ -186,7 +201,7 @@ async function timed(
       async () => (await from.virsh('list', '--all', '--name')) === '',
       'the source ends',
     );
-    const downtimeMs = heardMs - (serial(from)?.mtimeMs ?? Number.NaN);
+    const downtimeMs = firstOutputAtMs - (serial(from)?.mtimeMs ?? Number.NaN);
     return { totalMs, downtimeMs, linkBytes: (await wanBytes(lab.network)) - bytesBefore };
   } finally {
     clearInterval(listening);
@@ -205,8 +220,8 @@ async function whilePaused<T>(host: LabHost, work: () => Promise<T>): Promise<T>
   return result;
 }
 
-function compared(each: Case, peer: string, turns: Turns): BenchResult[] {
-  const figure = (what: string, unit: string, key: keyof Move) => {
+function comparisonResults(each: Case, peer: string, turns: Turns): BenchResult[] {
+  const figure = (what: string, unit: string, key: keyof MigrationResult) => {
     const [ours = [], theirs = []] = [turns.dwcp, turns.virsh].map((all) => all.map((m) => m[key]));
     const beside = pairwise(peer, ours, theirs);
     const excess = median(ours.map((value, run) => value - (theirs[run] ?? Number.NaN)));

@@ -35,9 +35,9 @@ export const SMALL_GUEST: GuestPlan = {
  * How virsh reaches the destination: by the relay's `sockets` or `ports` on the command line, as
  * `configured` in qemu.conf, or `direct` without a relay.
  */
-export type Way = 'sockets' | 'ports' | 'configured' | 'direct';
+export type MigrationRoute = 'sockets' | 'ports' | 'configured' | 'direct';
 
-export interface Move {
+export interface MigrationResult {
   /** The error from virsh; null when the VM has moved. */
   readonly error: string | null;
   readonly totalMs: number;
@@ -105,14 +105,14 @@ export class RelayLab {
    * Migrates the VM. Rejects unless it then runs intact on exactly one host, the one that virsh's
    * result implies.
    */
-  async move(way: Way, flags: readonly string[] = []): Promise<Move> {
+  async migrate(route: MigrationRoute, flags: readonly string[] = []): Promise<MigrationResult> {
     const { source, destination } = this;
     writeImage(imageOf(destination), { ...this.#guest, usedBytes: 0 });
     destination.host.write(serialPath(VM), '');
-    let heardMs = Number.NaN;
+    let firstOutputAtMs = Number.NaN;
     const listening = setInterval(() => {
       const { size, mtimeMs } = statSync(serialOf(destination));
-      if (size > 0 && Number.isNaN(heardMs)) heardMs = mtimeMs;
+      if (size > 0 && Number.isNaN(firstOutputAtMs)) firstOutputAtMs = mtimeMs;
     }, LISTEN_MS);
     try {
       const [bytesBefore, beganMs] = [await this.linkBytes(), performance.now()];
@@ -122,7 +122,7 @@ export class RelayLab {
           '--live',
           '--copy-storage-all',
           ...flags,
-          ...argumentsOf(way, destination),
+          ...argumentsOf(route, destination),
           VM,
           destination.host.uri,
         )
@@ -139,7 +139,7 @@ export class RelayLab {
         error,
         totalMs,
         linkBytes,
-        downtimeMs: heardMs - statSync(serialOf(source)).mtimeMs,
+        downtimeMs: firstOutputAtMs - statSync(serialOf(source)).mtimeMs,
       };
     } finally {
       clearInterval(listening);
@@ -180,7 +180,7 @@ export class RelayLab {
 }
 
 function argumentsOf(
-  way: Way,
+  route: MigrationRoute,
   { host: { address }, sockets, loopback, firstPort }: RelayHost,
 ): string[] {
   const uris = (memory: string, disks: string): string[] => [
@@ -194,13 +194,13 @@ function argumentsOf(
     '--listen-address',
     host,
   ];
-  const words = {
+  const argsByRoute = {
     sockets: uris(`unix://${sockets.ram}`, `unix://${sockets.nbd}`),
     ports: ports(loopback, firstPort),
     configured: [],
     direct: ports(address, firstPort),
   };
-  return words[way];
+  return argsByRoute[route];
 }
 
 export const imageOf = ({ host }: RelayHost): string => host.file(IMAGE);

@@ -79,8 +79,8 @@ async function measureLoopback(
     floor: null,
     repetitions: quick ? 1 : 5,
     warmups: quick ? 0 : 1,
-    targets: ({ samples }, [plain, sealing]) => [
-      atLeast('of 1/(1/plain + 1/gcm)', 0.9, shareOfBound(samples, plain, sealing)),
+    targets: ({ samples }, [plain, encrypting]) => [
+      atLeast('of 1/(1/plain + 1/gcm)', 0.9, shareOfBound(samples, plain, encrypting)),
     ],
     onProgress,
   });
@@ -88,12 +88,12 @@ async function measureLoopback(
 
 /** The median share of the bound 1 / (1/plain + 1/cipher), with all three rates taken from the same turn. */
 function shareOfBound(
-  sealed: readonly number[],
+  encrypted: readonly number[],
   plain: PeerResult | undefined,
   cipher: PeerResult | undefined,
 ): number {
   return median(
-    sealed.map((rate, run) => {
+    encrypted.map((rate, run) => {
       const alone = [plain?.samples[run], cipher?.samples[run]];
       return rate * alone.reduce<number>((sum, each) => sum + 1 / (each ?? Number.NaN), 0);
     }),
@@ -108,12 +108,12 @@ function cipherBytesPerSec(cipher: string, blockBytes: number): number {
   const rate = (direction: readonly string[]): number => {
     const flags = ['-mr', '-elapsed', '-seconds', '1', '-multi', `${cpus().length}`];
     const args = ['speed', ...flags, '-bytes', `${blockBytes}`, ...direction, '-evp', cipher];
-    const said = execFileSync('openssl', args, {
+    const output = execFileSync('openssl', args, {
       encoding: 'utf8',
       stdio: ['ignore', 'pipe', 'ignore'],
     });
-    const total = /^\+F:\d+:[^:]+:([\d.]+)$/m.exec(said)?.[1];
-    assert(total !== undefined, `openssl speed said no rate: ${said}`);
+    const total = /^\+F:\d+:[^:]+:([\d.]+)$/m.exec(output)?.[1];
+    assert(total !== undefined, `openssl speed said no rate: ${output}`);
     return Number(total);
   };
   return 1 / (1 / rate([]) + 1 / rate(['-decrypt']));

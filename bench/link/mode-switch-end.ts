@@ -81,7 +81,7 @@ class End {
       mailboxLimit: MAILBOX_LIMIT,
       initialState: () => null,
       behavior: (_state, message) => {
-        this.#hear(message);
+        this.#onLinkReport(message);
         return null;
       },
     });
@@ -111,7 +111,7 @@ class End {
     });
   }
 
-  #hear(report: LinkReport): void {
+  #onLinkReport(report: LinkReport): void {
     if (report.type === 'linkMode') return tell({ type: 'mode', status: report.status });
     if (report.type === 'linkDown') throw report.error;
     if (report.type !== 'linkUp') return;

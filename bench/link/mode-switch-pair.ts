@@ -28,7 +28,7 @@ export interface SwitchSample {
   readonly stallMs: number | null;
 }
 
-export interface Damage {
+export interface TransferDamage {
   readonly lostBytes: number;
   readonly doubledBytes: number;
 }
@@ -81,7 +81,7 @@ export class ModePair {
   }
 
   /** Runs `work`, compares the bytes sent and received, and ends both processes. */
-  async during(work: () => Promise<void>): Promise<Damage> {
+  async measureDamageDuring(work: () => Promise<void>): Promise<TransferDamage> {
     const kill = (): void => {
       this.#a.kill();
       this.#b.kill();
@@ -100,15 +100,15 @@ export class ModePair {
     this.#a.order({ type: 'force', policy: to });
     const here = (status: LinkModeStatus): boolean =>
       status.change?.to === to && status.change.outcome === 'agreed';
-    const there = (status: LinkModeStatus): boolean => status.change?.to === to;
+    const hasTargetMode = (status: LinkModeStatus): boolean => status.change?.to === to;
     await this.#a.mode(here);
-    await this.#b.mode(there);
+    await this.#b.mode(hasTargetMode);
     await Promise.all([
       this.#a.settled((status) => here(status) && status.change?.effectiveMs != null),
-      this.#b.settled((status) => there(status) && status.change?.stallMs != null),
+      this.#b.settled((status) => hasTargetMode(status) && status.change?.stallMs != null),
     ]);
     const { appliedMs = 0, effectiveMs = null } = (await this.#a.mode(here)).change ?? {};
-    const { stallMs = null } = (await this.#b.mode(there)).change ?? {};
+    const { stallMs = null } = (await this.#b.mode(hasTargetMode)).change ?? {};
     return { to, appliedMs, effectiveMs, stallMs };
   }
 
@@ -117,9 +117,9 @@ export class ModePair {
    * WITHIN_MS}.
    */
   async changed(): Promise<LinkModeChange | null> {
-    const isThere = ({ change }: LinkModeStatus): boolean => change?.outcome === 'agreed';
-    if (!(await this.#a.settled(isThere, WITHIN_MS))) return null;
-    return (await this.#a.mode(isThere)).change;
+    const isChangeAgreed = ({ change }: LinkModeStatus): boolean => change?.outcome === 'agreed';
+    if (!(await this.#a.settled(isChangeAgreed, WITHIN_MS))) return null;
+    return (await this.#a.mode(isChangeAgreed)).change;
   }
 
   get changes(): number {
@@ -132,14 +132,14 @@ export class ModePair {
     return this.#sent;
   }
 
-  #compare(sent: Finished, landed: Finished): Damage {
+  #compare(sent: Finished, received: Finished): TransferDamage {
     this.#sent = sent.counters;
-    assert(sent.digest === landed.digest, 'source and destination memory differ');
+    assert(sent.digest === received.digest, 'source and destination memory differ');
     const wanted = sent.passes * this.#settings.regionBytes;
     assert(sent.bytes === wanted, `${sent.bytes} bytes were acknowledged of ${wanted}`);
     return {
-      lostBytes: Math.max(0, wanted - landed.bytes),
-      doubledBytes: Math.max(0, landed.bytes - wanted),
+      lostBytes: Math.max(0, wanted - received.bytes),
+      doubledBytes: Math.max(0, received.bytes - wanted),
     };
   }
 }
@@ -149,7 +149,7 @@ class EndProcess {
   readonly #child: ChildProcess;
   readonly #reports: ModeEndReport[] = [];
   #status: LinkModeStatus | null = null;
-  #heard: () => void = () => {};
+  #onReport: () => void = () => {};
   #ended: string | null = null;
 
   constructor(plan: ModeEndPlan, enter: readonly string[]) {
@@ -161,11 +161,11 @@ class EndProcess {
         const { change } = report.status;
         if (change !== null && !change.forced) this.lastChange = change.number;
       } else this.#reports.push(report);
-      this.#heard();
+      this.#onReport();
     });
     this.#child.on('exit', (code) => {
       this.#ended = `end ${plan.id} of the link exited with ${code}`;
-      this.#heard();
+      this.#onReport();
     });
   }
 
@@ -203,25 +203,25 @@ class EndProcess {
     isRight: (status: LinkModeStatus) => boolean,
     withinMs: number = WITHIN_MS,
   ): Promise<LinkModeStatus> {
-    const look = (): LinkModeStatus | null =>
+    const poll = (): LinkModeStatus | null =>
       this.#status !== null && isRight(this.#status) ? this.#status : null;
-    return this.#until(look, 'mode', withinMs);
+    return this.#until(poll, 'mode', withinMs);
   }
 
-  #until<T>(look: () => T | null, what: string, withinMs: number = WITHIN_MS): Promise<T> {
+  #until<T>(poll: () => T | null, what: string, withinMs: number = WITHIN_MS): Promise<T> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         reject(new Error(`no ${what} in time; last: ${JSON.stringify(this.#status)}`));
       }, withinMs);
-      this.#heard = () => {
-        const found = look();
+      this.#onReport = () => {
+        const found = poll();
         if (found === null && this.#ended === null) return;
         clearTimeout(timer);
-        this.#heard = () => {};
+        this.#onReport = () => {};
         if (found !== null) resolve(found);
         else reject(new Error(this.#ended ?? ''));
       };
-      this.#heard();
+      this.#onReport();
     });
   }
 }

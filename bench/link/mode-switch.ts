@@ -6,8 +6,8 @@
 
 import { cleanedUp } from '../../src/lab/interruption.ts';
 import { startWan, type Wan } from '../../src/lab/wan/wan.ts';
+import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
-import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
@@ -26,7 +26,7 @@ const APPLIED_TARGET_MS: ReadonlyMap<number, number> = new Map([
 ]);
 const SLACK_MS = 20;
 
-interface Way {
+interface NetworkPath {
   readonly name: string;
   readonly rttMs: number;
   readonly regionBytes: number;
@@ -60,10 +60,10 @@ async function run(options: BenchRunOptions): Promise<BenchDocument> {
   await cleanedUp(
     () => wan.stop(),
     async () => {
-      const way = { name: 'wan', rttMs: wan.shape.roundTripMs, regionBytes: 8 * MIB, wan };
-      for (const count of streams) results.push(...(await forced(way, count, 6, options)));
-      results.push(await detected(way, options));
-      results.push(await flapping(way, wan, options));
+      const networkPath = { name: 'wan', rttMs: wan.shape.roundTripMs, regionBytes: 8 * MIB, wan };
+      for (const count of streams) results.push(...(await forced(networkPath, count, 6, options)));
+      results.push(await detected(networkPath, options));
+      results.push(await flapping(networkPath, wan, options));
     },
   );
   return benchDocument('mode-switch', results);
@@ -71,21 +71,21 @@ async function run(options: BenchRunOptions): Promise<BenchDocument> {
 
 /** Forces the mode back and forth. Each change starts when the previous change has taken effect. */
 async function forced(
-  way: Way,
+  networkPath: NetworkPath,
   streams: number,
   switches: number,
   { onProgress }: BenchRunOptions,
 ): Promise<BenchResult[]> {
-  const pair = await ModePair.start({ ...way, streams, mode: 'datacenter', rules: RULES });
+  const pair = await ModePair.start({ ...networkPath, streams, mode: 'datacenter', rules: RULES });
   const samples: SwitchSample[] = [];
-  const { lostBytes, doubledBytes } = await pair.during(async () => {
+  const { lostBytes, doubledBytes } = await pair.measureDamageDuring(async () => {
     for (let index = 0; index < switches; index += 1) {
       const sample = await pair.force(index % 2 === 0 ? 'internet' : 'datacenter');
       samples.push(sample);
-      onProgress(`${way.name} streams=${streams} ${sample.to}: ${JSON.stringify(sample)}`);
+      onProgress(`${networkPath.name} streams=${streams} ${sample.to}: ${JSON.stringify(sample)}`);
     }
   });
-  const label = `${way.name} streams=${streams}`;
+  const label = `${networkPath.name} streams=${streams}`;
   const late = samples.filter(({ effectiveMs }) => effectiveMs === null).length;
   const withinSec = EFFECTIVE_WITHIN_MS / 1000;
   if (late > 0) onProgress(`${label}: ${late} changes were not effective within ${withinSec} s`);
@@ -97,11 +97,15 @@ async function forced(
   return [
     result(`${label}: decision applied`, applied, [atMost('p50 ms', limit, median(applied))]),
     result(`${label}: effective on every stream`, effective, [
-      atMost('p50 ms, 3 round trips and 20 ms', 3 * way.rttMs + SLACK_MS, median(effective)),
+      atMost(
+        'p50 ms, 3 round trips and 20 ms',
+        3 * networkPath.rttMs + SLACK_MS,
+        median(effective),
+      ),
       atMost(`changes not effective within ${withinSec} s`, 0, late),
     ]),
     result(`${label}: receiver stall`, stalls, [
-      atMost('p50 ms, 1 round trip and 20 ms', way.rttMs + SLACK_MS, median(stalls)),
+      atMost('p50 ms, 1 round trip and 20 ms', networkPath.rttMs + SLACK_MS, median(stalls)),
     ]),
     {
       ...sideResult(
@@ -116,31 +120,38 @@ async function forced(
 }
 
 /** The time that an automatic link, starting in datacenter mode, takes to detect the WAN. */
-async function detected(way: Way, { onProgress }: BenchRunOptions): Promise<BenchResult> {
+async function detected(
+  networkPath: NetworkPath,
+  { onProgress }: BenchRunOptions,
+): Promise<BenchResult> {
   const samples: number[] = [];
   for (let index = 0; index < 3; index += 1) {
-    const pair = await ModePair.start({ ...way, streams: 8, mode: 'auto', rules: RULES });
-    await pair.during(async () => {
+    const pair = await ModePair.start({ ...networkPath, streams: 8, mode: 'auto', rules: RULES });
+    await pair.measureDamageDuring(async () => {
       const change = await pair.changed();
       if (change === null) {
         samples.push(WITHIN_MS);
-        onProgress(`${way.name}: no change was decided within ${WITHIN_MS / 1000} s`);
+        onProgress(`${networkPath.name}: no change was decided within ${WITHIN_MS / 1000} s`);
         return;
       }
       assert(change.to === 'internet' || change.to === 'hybrid', `the wan is no ${change.to}`);
       samples.push(change.detectedMs ?? 0);
-      onProgress(`${way.name} detected ${change.to}: ${change.reason}`);
+      onProgress(`${networkPath.name} detected ${change.to}: ${change.reason}`);
     });
   }
-  return result(`${way.name}: detection, of samples that agree`, samples, [
+  return result(`${networkPath.name}: detection, of samples that agree`, samples, [
     atMost('p50 ms', 2_000, median(samples)),
   ]);
 }
 
-async function flapping(way: Way, wan: Wan, { onProgress }: BenchRunOptions): Promise<BenchResult> {
-  const settings = { ...way, streams: 8, mode: 'auto', rules: FLAPPING_RULES } as const;
+async function flapping(
+  networkPath: NetworkPath,
+  wan: Wan,
+  { onProgress }: BenchRunOptions,
+): Promise<BenchResult> {
+  const settings = { ...networkPath, streams: 8, mode: 'auto', rules: FLAPPING_RULES } as const;
   const pair = await ModePair.start(settings);
-  await pair.during(async () => {
+  await pair.measureDamageDuring(async () => {
     for (let index = 0; index < FLAPS; index += 1) {
       const isFar = index % 2 === 0;
       await wan.set({ roundTripMs: isFar ? 160 : 4, rateBitsPerSec: isFar ? 50e6 : 900e6 });
@@ -148,9 +159,9 @@ async function flapping(way: Way, wan: Wan, { onProgress }: BenchRunOptions): Pr
     }
   });
   const count = pair.changes;
-  onProgress(`${way.name} flapping: ${count} changes in ${(FLAPS * FLAP_MS) / 1000} s`);
+  onProgress(`${networkPath.name} flapping: ${count} changes in ${(FLAPS * FLAP_MS) / 1000} s`);
   return {
-    ...sideResult(`${way.name}: flapping, changes and one`, 'changes', false, [count + 1]),
+    ...sideResult(`${networkPath.name}: flapping, changes and one`, 'changes', false, [count + 1]),
     targets: [atMost('changes a minute', FLAPPING_RULES.maxPerMinute, count)],
   };
 }

@@ -101,10 +101,10 @@ function runEnd(plan: EndPlan): void {
     report({ type: 'listening', port: listening.value.port });
     process.once('message', () => {
       finished = true;
-      const spent = cpuSeconds();
+      const usedCpuSeconds = cpuSeconds();
       const bytes = receiver.counters().writtenBytes;
       const grownBytes = resident.stop();
-      report({ type: 'landed', bytes, cpuSeconds: spent, grownBytes, digest: digest() });
+      report({ type: 'landed', bytes, cpuSeconds: usedCpuSeconds, grownBytes, digest: digest() });
       transport.close();
       process.disconnect();
     });
@@ -124,10 +124,10 @@ function runEnd(plan: EndPlan): void {
     acked += 1;
     if (acked < plan.passes) return sendAhead();
     const seconds = (performance.now() - startedAt) / 1000;
-    const spent = cpuSeconds();
+    const usedCpuSeconds = cpuSeconds();
     const grownBytes = resident.stop();
     finished = true;
-    report({ type: 'sent', seconds, cpuSeconds: spent, grownBytes, digest: digest() });
+    report({ type: 'sent', seconds, cpuSeconds: usedCpuSeconds, grownBytes, digest: digest() });
     transport.close();
     process.disconnect();
   });
@@ -178,16 +178,16 @@ class ResidentSet {
   start(): void {
     if (this.#startBytes !== null) return;
     this.#startBytes = process.memoryUsage.rss();
-    this.#timer = setInterval(() => this.#look(), RESIDENT_SAMPLE_MS);
+    this.#timer = setInterval(() => this.#samplePeakMemory(), RESIDENT_SAMPLE_MS);
   }
 
   stop(): number {
-    this.#look();
+    this.#samplePeakMemory();
     if (this.#timer !== null) clearInterval(this.#timer);
     return Math.max(0, this.#peakBytes - (this.#startBytes ?? 0));
   }
 
-  #look(): void {
+  #samplePeakMemory(): void {
     this.#peakBytes = Math.max(this.#peakBytes, process.memoryUsage.rss());
   }
 }

@@ -49,13 +49,13 @@ export async function runOurs(
     try {
       const sent = await reportOf(sender, 'sent');
       receiver.send('finish');
-      const landed = await reportOf(receiver, 'landed');
-      assert(landed.bytes === shape.regionBytes * shape.passes, `${landed.bytes} bytes landed`);
-      assert(landed.digest === sent.digest, 'source and destination memory differ');
+      const received = await reportOf(receiver, 'landed');
+      assert(received.bytes === shape.regionBytes * shape.passes, `${received.bytes} bytes landed`);
+      assert(received.digest === sent.digest, 'source and destination memory differ');
       return {
-        bytesPerSec: landed.bytes / sent.seconds,
-        cpuSecondsPerGb: (sent.cpuSeconds + landed.cpuSeconds) / (landed.bytes / 1e9),
-        grownBytes: Math.max(sent.grownBytes, landed.grownBytes),
+        bytesPerSec: received.bytes / sent.seconds,
+        cpuSecondsPerGb: (sent.cpuSeconds + received.cpuSeconds) / (received.bytes / 1e9),
+        grownBytes: Math.max(sent.grownBytes, received.grownBytes),
       };
     } finally {
       sender.kill('SIGKILL');
@@ -82,7 +82,7 @@ function reportOf<T extends EndReport['type']>(
   });
 }
 
-export async function runLanding(shape: Shape): Promise<Run> {
+export async function runBaseline(shape: Shape): Promise<Run> {
   const args = [shape.streams, shape.chunkBytes, shape.regionBytes, shape.passes].map(String);
   const child = spawn(join(checkout, 'build/peers/landing'), [...args, CONGESTION_CONTROL], {
     stdio: ['ignore', 'pipe', 2],

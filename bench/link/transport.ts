@@ -4,8 +4,8 @@
  * After each run both memories are compared.
  */
 import { cpus, freemem } from 'node:os';
-import { accept, listOf } from '../../src/util/input/form.ts';
-import { word } from '../../src/util/input/number.ts';
+import { keyword } from '../../src/util/input/number.ts';
+import { listOf, validateInput } from '../../src/util/input/validator.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type {
   Bench,
@@ -18,14 +18,14 @@ import type {
   Target,
 } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, pairwise, summarize } from '../statistics.ts';
 import { CONGESTION_CONTROL } from './congestion-control.ts';
 import {
   iperfVersion,
   type Run,
+  runBaseline,
   runIperf,
-  runLanding,
   runOurs,
   type Shape,
 } from './transport-runs.ts';
@@ -62,8 +62,8 @@ interface Cell {
 }
 
 async function runTransportBench(options: BenchRunOptions): Promise<BenchDocument> {
-  const { cases } = chosen({ cases: CASES.join() }, options.settings);
-  const asked = accept(listOf(word(CASES)), 'cases', cases.split(','));
+  const { cases } = resolveSettings({ cases: CASES.join() }, options.settings);
+  const asked = validateInput(listOf(keyword(CASES)), 'cases', cases.split(','));
   const cells = [mainCell(), hotCell(), ...gridCells()].filter(({ name }) => asked.includes(name));
   const iperf = iperfVersion();
   const floor = memcpyFloor(options.quick ? 16 * MIB : 256 * MIB);
@@ -104,8 +104,8 @@ function mainCell(): Cell {
     iperf: true,
     repetitions: 5,
     warmups: 1,
-    targets: (ours, [landing, iperf]) => [
-      atLeast('ratio to landing.cc', 0.95, landing?.ratio.median ?? 0),
+    targets: (ours, [baseline, iperf]) => [
+      atLeast('ratio to landing.cc', 0.95, baseline?.ratio.median ?? 0),
       atLeast('ratio to iperf3', 1, iperf?.ratio.median ?? 0),
       atLeast('bytes/s', 2.4e9, ours.median),
     ],
@@ -154,20 +154,20 @@ async function measureCell(
 ): Promise<[BenchResult, BenchResult]> {
   const cpu: number[][] = [];
   const contender = (name: string, run: () => Promise<Run>): Contender => {
-    const spent: number[] = [];
-    cpu.push(spent);
+    const cpuSamples: number[] = [];
+    cpu.push(cpuSamples);
     return {
       name,
       run: async () => {
         const { bytesPerSec, cpuSecondsPerGb } = await run();
-        spent.push(cpuSecondsPerGb);
+        cpuSamples.push(cpuSecondsPerGb);
         return bytesPerSec;
       },
     };
   };
   const { shape } = cell;
   const ours = contender('dwcp', () => runOurs(shape));
-  const peers = [contender('landing.cc', () => runLanding(shape))];
+  const peers = [contender('landing.cc', () => runBaseline(shape))];
   if (cell.iperf) {
     const name = `${iperf} -P ${shape.streams} -l 1M -C ${CONGESTION_CONTROL}`;
     peers.push(contender(name, () => runIperf(shape)));

@@ -12,7 +12,7 @@ import { freePort } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { ProcessMeter } from './process-meter.ts';
-import { type VmMove, type VmRun, withSource } from './qemu-run.ts';
+import { type VmMigration, type VmRun, withSource } from './qemu-run.ts';
 import { type BenchVm, killVm, launchVm, type VmHandle } from './qemu-vm.ts';
 import { FirstPageWatch } from './timeline.ts';
 
@@ -28,7 +28,7 @@ export interface FloorWay {
   readonly ramDirectory: string | null;
 }
 
-const MOVED_WITHIN_MS = 300_000;
+const MIGRATION_TIMEOUT_MS = 300_000;
 
 /** One of the floor's two processes. They take numbers, and answer in lines. */
 class FloorProcess {
@@ -39,7 +39,10 @@ class FloorProcess {
 
   constructor(enter: readonly string[], args: readonly string[]) {
     const [program = '', ...rest] = [...enter, join(checkout, 'build/peers/floor'), ...args];
-    const child = spawn(program, rest, { stdio: ['pipe', 'pipe', 2], timeout: MOVED_WITHIN_MS });
+    const child = spawn(program, rest, {
+      stdio: ['pipe', 'pipe', 2],
+      timeout: MIGRATION_TIMEOUT_MS,
+    });
     assert(child.stdout !== null, 'the output is a pipe');
     child.stdin?.on('error', () => {}); // The missing answer reports it.
     this.ended = new Promise((resolve) => child.on('close', resolve).on('error', resolve));
@@ -67,7 +70,7 @@ class FloorProcess {
   }
 }
 
-interface Parties {
+interface FloorParticipants {
   readonly run: VmRun;
   readonly source: VmHandle;
   readonly sender: FloorProcess;
@@ -80,11 +83,11 @@ interface Parties {
  * The clock stops when the destination has loaded the VM. Its memory is then compared with the
  * source's, and only then does it resume.
  */
-export async function moveByFloor(run: VmRun, way: FloorWay): Promise<VmMove> {
-  const { vm, hosts, folder, name } = run;
+export async function migrateWithBaseline(run: VmRun, way: FloorWay): Promise<VmMigration> {
+  const { vm, hosts, directory, name } = run;
   const isShared = way.ramDirectory !== null;
-  const streamPath = isShared ? '' : join(folder, `${name}.stream`);
-  return await withSource(run, isShared ? 'direct' : 'stream', async (source, witness) => {
+  const streamPath = isShared ? '' : join(directory, `${name}.stream`);
+  return await withSource(run, isShared ? 'direct' : 'stream', async (source, observer) => {
     const [port, qemuPort] = [await freePort(), await freePort()];
     const plan = [hosts.addressB, port, vm.memoryBytes, run.maxDowntimeMs, streamPath, qemuPort];
     const args = [...plan.map(String), ...way.costs];
@@ -100,14 +103,20 @@ export async function moveByFloor(run: VmRun, way: FloorWay): Promise<VmMove> {
       const receiver = await start(hosts.enterB, 'receive');
       const sender = await start([], 'send');
       await receiver.answer();
-      const parties = { run, source, sender, receiver, uri: `tcp:${hosts.addressB}:${qemuPort}` };
+      const participants = {
+        run,
+        source,
+        sender,
+        receiver,
+        uri: `tcp:${hosts.addressB}:${qemuPort}`,
+      };
       await enable(source.qmp, isShared ? ['x-ignore-shared', 'pause-before-switchover'] : []);
       const limits = { 'max-bandwidth': 0, 'downtime-limit': run.maxDowntimeMs };
       await source.qmp.ask('migrate-set-parameters', limits);
       const sourceRam = ramOf(source, vm);
-      const launch = destinationOf(parties, way, cleanUps);
+      const launch = destinationOf(participants, way, cleanUps);
       const early = way.costs.includes('start') ? null : await launch();
-      await witness.before();
+      await observer.before();
       if (!way.costs.includes('guest')) await source.qmp.ask('stop');
       const meter = new ProcessMeter({
         sourceAgent: sender.pid,
@@ -126,14 +135,14 @@ export async function moveByFloor(run: VmRun, way: FloorWay): Promise<VmMove> {
       const begun = isShared ? null : source.qmp.ask('migrate', { uri: `unix:${streamPath}` });
       const [target] = await Promise.all([early ?? launch(), begun]);
       meter.join('destinationQemu', target.running.process.pid);
-      const wireBytes = await (isShared ? switchOver(parties) : sender.answer().then(Number));
+      const wireBytes = await (isShared ? switchOver(participants) : sender.answer().then(Number));
       await Promise.race([target.migrationEnded, sender.ended]);
       const loadedAt = performance.now();
       const [cpuMs, loads] = [meter.cpuMs(), meter.hostLoads()];
       await check(receiver, sourceRam, target, vm);
       await killVm(source.running);
       await target.qmp.ask('cont');
-      const { fault } = await witness.after();
+      const { fault } = await observer.after();
       assert(fault === null, `the floor leaves the guest as it was: ${fault}`);
       const runningMs = loadedAt - startedAt;
       const downtimeMs = loadedAt - Math.max(startedAt, source.pausedAtMs());
@@ -149,7 +158,7 @@ export async function moveByFloor(run: VmRun, way: FloorWay): Promise<VmMove> {
 
 /** Returns the function that starts the destination QEMU, and gives the receiver its RAM. */
 function destinationOf(
-  { run: { vm, folder, name, hosts }, receiver, uri }: Parties,
+  { run: { vm, directory, name, hosts }, receiver, uri }: FloorParticipants,
   { ramDirectory }: FloorWay,
   cleanUps: (() => unknown)[],
 ): () => Promise<VmHandle> {
@@ -167,7 +176,13 @@ function destinationOf(
       args = args.map((arg) => arg.replace(`mem-path=${ramDirectory}`, `mem-path=${path}`));
     }
     const waiting = ['-S', '-incoming', 'defer'];
-    const target = await launchVm({ ...vm, args }, folder, `dest-${name}`, waiting, hosts.enterB);
+    const target = await launchVm(
+      { ...vm, args },
+      directory,
+      `dest-${name}`,
+      waiting,
+      hosts.enterB,
+    );
     cleanUps.push(
       () => killVm(target.running),
       () => target.qmp.close(),
@@ -180,7 +195,7 @@ function destinationOf(
 }
 
 /** For shared RAM: QEMU pauses the VM, and sends its devices after the last page. Returns the bytes sent. */
-async function switchOver({ source, sender, uri }: Parties): Promise<number> {
+async function switchOver({ source, sender, uri }: FloorParticipants): Promise<number> {
   await sender.answer();
   await source.qmp.ask('migrate', { uri });
   await Promise.race([source.awaitsSwitchover, sender.ended]);

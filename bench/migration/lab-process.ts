@@ -12,11 +12,11 @@ import { DwcpError } from '../../src/util/errors.ts';
 
 /** The outcome of one migration by the contender with index `contender`. */
 export type RunReport<Move> =
-  | { readonly type: 'moved'; readonly contender: number; readonly move: Move }
+  | { readonly type: 'moved'; readonly contender: number; readonly migration: Move }
   | { readonly type: 'failed'; readonly contender: number; readonly error: string };
 
 export interface Rounds<Contender> {
-  readonly folder: string;
+  readonly directory: string;
   readonly contenders: readonly Contender[];
   readonly repetitions: number;
 }
@@ -82,7 +82,7 @@ export async function serveLabProcess<Plan>(work: (plan: Plan) => Promise<void>)
 
 /** In the child: the contenders take turns until `repetitions` rounds had no failure. */
 export async function runRounds<Contender, Move>(
-  { folder, contenders, repetitions }: Rounds<Contender>,
+  { directory, contenders, repetitions }: Rounds<Contender>,
   migrate: (contender: Contender, name: string, index: number) => Promise<Move>,
 ): Promise<void> {
   const report = (message: RunReport<Move>): void => void process.send?.(message);
@@ -92,12 +92,16 @@ export async function runRounds<Contender, Move>(
     for (const [index, contender] of contenders.entries()) {
       const name = `run-${process.pid}-${round}-${index}`;
       try {
-        report({ type: 'moved', contender: index, move: await migrate(contender, name, index) });
+        report({
+          type: 'moved',
+          contender: index,
+          migration: await migrate(contender, name, index),
+        });
       } catch (error) {
         if (!(error instanceof DwcpError)) throw error;
         isWhole = false;
-        const said = `${error.code} ${error.message} ${stderrTail(join(folder, name))}`;
-        report({ type: 'failed', contender: index, error: said });
+        const errorText = `${error.code} ${error.message} ${stderrTail(join(directory, name))}`;
+        report({ type: 'failed', contender: index, error: errorText });
       }
     }
     if (isWhole) whole += 1;

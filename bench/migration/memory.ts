@@ -13,11 +13,11 @@ export interface MemoryCell {
   readonly dirtyBytesPerSec: number;
 }
 
-export interface MemoryMove {
+export interface MemoryMigration {
   /** Longest gap between two operations from the request to the end, as the workload's clock saw it. */
   readonly downtimeMs: number;
   /** The time from the request until the guest runs at its destination. */
-  readonly movedMs: number;
+  readonly untilRunningMs: number;
   /** The time until the memory was verified and the source copy destroyed. */
   readonly totalMs: number;
   readonly rounds: number;
@@ -48,33 +48,33 @@ export async function withCluster<T>(work: (cluster: DemoCluster) => Promise<T>)
   );
 }
 
-export function isStarved(cell: MemoryCell, move: MemoryMove): boolean {
-  return move.dirtyBytesPerSec.during < STARVED_SHARE * cell.dirtyBytesPerSec;
+export function isStarved(cell: MemoryCell, migration: MemoryMigration): boolean {
+  return migration.dirtyBytesPerSec.during < STARVED_SHARE * cell.dirtyBytesPerSec;
 }
 
 /** Rejects with the migration's error when the guest did not move. */
-export async function moveMemoryGuest(
+export async function migrateMemoryGuest(
   cluster: DemoCluster,
   name: string,
   cell: MemoryCell,
-): Promise<MemoryMove> {
+): Promise<MemoryMigration> {
   const source = clientOf(cluster, 'a');
   // No zero pages: they cost nothing on the wire and would flatter the figures.
   const { memoryBytes, dirtyBytesPerSec } = cell;
   await source.startGuest('memory', name, { memoryBytes, dirtyBytesPerSec, zeroShare: 0 });
   try {
-    return await moveStarted(cluster, name);
+    return await migrateStartedGuest(cluster, name);
   } finally {
     await removeVm(cluster, name);
   }
 }
 
-async function moveStarted(cluster: DemoCluster, name: string): Promise<MemoryMove> {
+async function migrateStartedGuest(cluster: DemoCluster, name: string): Promise<MemoryMigration> {
   const atSource = await GuestProbe.open(dataDir(cluster, 'a'), name);
   try {
     const before = await atSource.rateOver(SETTLE_MS);
     await atSource.resetGap();
-    const { receipt, movedMs, during } = await watchedMigration(cluster, name, atSource);
+    const { receipt, untilRunningMs, during } = await watchedMigration(cluster, name, atSource);
     const atTarget = await GuestProbe.open(dataDir(cluster, 'b'), name);
     try {
       const after = await atTarget.rateOver(SETTLE_MS);
@@ -82,7 +82,7 @@ async function moveStarted(cluster: DemoCluster, name: string): Promise<MemoryMo
       assert(invariantHeld, 'the guest arrived with its accounts in order');
       return {
         downtimeMs: longestGapUs / 1000,
-        movedMs,
+        untilRunningMs,
         totalMs: receipt.totalMs,
         rounds: receipt.rounds,
         rawBytes: receipt.rawBytes,
@@ -100,18 +100,19 @@ async function watchedMigration(
   cluster: DemoCluster,
   name: string,
   probe: GuestProbe,
-): Promise<{ receipt: MigrationReceipt; movedMs: number; during: number }> {
+): Promise<{ receipt: MigrationReceipt; untilRunningMs: number; during: number }> {
   let isStopped = false;
-  let movedMs: number | null = null;
+  let untilRunningMs: number | null = null;
   const startedAt = performance.now();
   const during = probe.rateUntil(() => isStopped);
   try {
     const receipt = await clientOf(cluster, 'a').migrate(name, { to: 'b' }, ({ phase }) => {
       if (phase !== 'preflight' && phase !== 'precopy') isStopped = true;
-      if (phase === 'verifying' || phase === 'completed') movedMs ??= performance.now() - startedAt;
+      if (phase === 'verifying' || phase === 'completed')
+        untilRunningMs ??= performance.now() - startedAt;
     });
     assert(receipt.verified === true, 'the memory that landed is the memory that was frozen');
-    return { receipt, movedMs: movedMs ?? receipt.totalMs, during: await during };
+    return { receipt, untilRunningMs: untilRunningMs ?? receipt.totalMs, during: await during };
   } finally {
     isStopped = true;
     await during;

@@ -5,19 +5,19 @@
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { GUEST_KINDS } from '../../src/ports/guest-kinds.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept, listOf } from '../../src/util/input/form.ts';
-import { whole, word } from '../../src/util/input/number.ts';
+import { integerInRange, keyword } from '../../src/util/input/number.ts';
+import { listOf, validateInput } from '../../src/util/input/validator.ts';
 import { formatBytes, parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from '../document.ts';
 import { benchDocument, formatFigure, sideResult, verdicts } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { assertAboveFloor, atLeast, atMost, median, summarize } from '../statistics.ts';
 import { type Floors, measureFloors } from './floors.ts';
 import {
   isStarved,
   type MemoryCell,
-  type MemoryMove,
-  moveMemoryGuest,
+  type MemoryMigration,
+  migrateMemoryGuest,
   withCluster,
 } from './memory.ts';
 import { qemuResults, type VmSettings } from './qemu.ts';
@@ -48,7 +48,7 @@ interface PlannedCell extends MemoryCell {
 
 interface CellRuns {
   readonly cell: PlannedCell;
-  readonly counted: { readonly move: MemoryMove; readonly floors: Floors }[];
+  readonly counted: { readonly migration: MemoryMigration; readonly floors: Floors }[];
   starved: number;
   readonly errors: DwcpError[];
 }
@@ -67,8 +67,8 @@ async function runMigrationBench(options: BenchRunOptions): Promise<BenchDocumen
     pages: 'small',
     ...(options.quick ? QUICK_VMS : WHOLE_VMS),
   };
-  const set = chosen(defaults, options.settings);
-  const guests = accept(listOf(word(GUEST_KINDS)), 'guests', set.guests.split(','));
+  const set = resolveSettings(defaults, options.settings);
+  const guests = validateInput(listOf(keyword(GUEST_KINDS)), 'guests', set.guests.split(','));
   const vms = plannedVms(set);
   const results = guests.includes('memory') ? await memoryResults(options) : [];
   for (const vm of guests.includes('qemu') ? vms : []) {
@@ -84,10 +84,18 @@ function plannedVms(set: Readonly<Record<VmSetting, string>>): readonly VmSettin
   return set.size.split(',').map((size, index) => ({
     memoryBytes: parseBytes(size),
     dirtyBytesPerSec: parseBytes(nth(set.writes, index)),
-    fillPercent: accept(whole({ min: 1, max: 90 }), 'fill', Number(nth(set.fill, index))),
-    repetitions: accept(whole({ min: 1, max: 100 }), 'runs', Number(set.runs)),
-    hasHugePages: accept(word(['small', 'huge']), 'pages', set.pages) === 'huge',
-    links: accept(listOf(word(['gigabit', 'loopback'] as const)), 'links', set.links.split(',')),
+    fillPercent: validateInput(
+      integerInRange({ min: 1, max: 90 }),
+      'fill',
+      Number(nth(set.fill, index)),
+    ),
+    repetitions: validateInput(integerInRange({ min: 1, max: 100 }), 'runs', Number(set.runs)),
+    hasHugePages: validateInput(keyword(['small', 'huge']), 'pages', set.pages) === 'huge',
+    links: validateInput(
+      listOf(keyword(['gigabit', 'loopback'] as const)),
+      'links',
+      set.links.split(','),
+    ),
   }));
 }
 
@@ -158,24 +166,24 @@ async function runOnce(
   options: BenchRunOptions,
 ): Promise<void> {
   const { cell } = runs;
-  const say = (what: string) => options.onProgress(`${cellName(cell)}: ${what}`);
-  let move: MemoryMove;
+  const report = (what: string) => options.onProgress(`${cellName(cell)}: ${what}`);
+  let migration: MemoryMigration;
   try {
-    move = await moveMemoryGuest(cluster, name, cell);
+    migration = await migrateMemoryGuest(cluster, name, cell);
   } catch (error) {
     if (!(error instanceof DwcpError)) throw error;
     runs.errors.push(error);
-    return say(`failed, does not count: ${error.code} ${error.message}`);
+    return report(`failed, does not count: ${error.code} ${error.message}`);
   }
-  const starved = isStarved(cell, move);
+  const starved = isStarved(cell, migration);
   if (starved) runs.starved += 1;
-  else runs.counted.push({ move, floors });
-  const { before, during, after } = move.dirtyBytesPerSec;
+  else runs.counted.push({ migration, floors });
+  const { before, during, after } = migration.dirtyBytesPerSec;
   const rates = [before, during, after].map((rate) => formatBytes(rate)).join(', ');
-  say(
-    `${starved ? 'starved, does not count: ' : ''}downtime ${formatFigure(move.downtimeMs)} ms, ` +
-      `moved in ${formatFigure(move.movedMs)} ms, compared by ${formatFigure(move.totalMs)} ms, ` +
-      `${move.rounds} rounds, wrote before, during, after: ${rates}/s`,
+  report(
+    `${starved ? 'starved, does not count: ' : ''}downtime ${formatFigure(migration.downtimeMs)} ms, ` +
+      `moved in ${formatFigure(migration.untilRunningMs)} ms, compared by ${formatFigure(migration.totalMs)} ms, ` +
+      `${migration.rounds} rounds, wrote before, during, after: ${rates}/s`,
   );
 }
 
@@ -187,7 +195,8 @@ function cellName(cell: MemoryCell): string {
 
 function cellResults({ cell, counted, starved, errors }: CellRuns): BenchResult[] {
   const name = cellName(cell);
-  const figure = (of: (move: MemoryMove) => number) => counted.map(({ move }) => of(move));
+  const figure = (of: (migration: MemoryMigration) => number) =>
+    counted.map(({ migration }) => of(migration));
   const limit = cell.downtimeMsMax;
   const enough: Target[] =
     limit === null ? [] : [atLeast('runs that count', cell.repetitions, counted.length)];
@@ -203,8 +212,8 @@ function cellResults({ cell, counted, starved, errors }: CellRuns): BenchResult[
       : [{ ...sideResult(`${name}: ${what}`, 'runs', false, [count]), targets: enough }],
   );
   if (counted.length === 0) return lost;
-  const downtime = summarize(figure((move) => move.downtimeMs));
-  const measured = (what: string, unit: string, of: (move: MemoryMove) => number) =>
+  const downtime = summarize(figure((migration) => migration.downtimeMs));
+  const measured = (what: string, unit: string, of: (migration: MemoryMigration) => number) =>
     sideResult(`${name}: ${what}`, unit, false, figure(of));
   return [
     {
@@ -216,14 +225,23 @@ function cellResults({ cell, counted, starved, errors }: CellRuns): BenchResult[
       floor: null,
       targets: limit === null ? [] : [atMost('median ms', limit, downtime.median), ...enough],
     },
-    totalResult(`${name}: total until the guest runs at its destination`, cell, counted, 'movedMs'),
+    totalResult(
+      `${name}: total until the guest runs at its destination`,
+      cell,
+      counted,
+      'untilRunningMs',
+    ),
     totalResult(`${name}: total with comparing and release`, cell, counted, 'totalMs'),
-    measured('rounds', 'rounds', (move) => move.rounds),
-    measured('pages sent', 'bytes', (move) => move.rawBytes),
+    measured('rounds', 'rounds', (migration) => migration.rounds),
+    measured('pages sent', 'bytes', (migration) => migration.rawBytes),
     ...(cell.dirtyBytesPerSec === 0
       ? []
       : (['before', 'during', 'after'] as const).map((when) =>
-          measured(`written ${when} the move`, 'bytes/s', (move) => move.dirtyBytesPerSec[when]),
+          measured(
+            `written ${when} the move`,
+            'bytes/s',
+            (migration) => migration.dirtyBytesPerSec[when],
+          ),
         )),
     ...lost,
   ];
@@ -233,12 +251,12 @@ function totalResult(
   name: string,
   cell: PlannedCell,
   counted: CellRuns['counted'],
-  field: 'movedMs' | 'totalMs',
+  field: 'untilRunningMs' | 'totalMs',
 ): BenchResult {
-  const samples = counted.map(({ move }) => move[field]);
-  const shares = counted.map(({ move, floors }) => {
-    const rate = floors.transportBytesPerSec - move.dirtyBytesPerSec.during;
-    return move[field] / ((cell.memoryBytes / rate) * 1000);
+  const samples = counted.map(({ migration }) => migration[field]);
+  const shares = counted.map(({ migration, floors }) => {
+    const rate = floors.transportBytesPerSec - migration.dirtyBytesPerSec.during;
+    return migration[field] / ((cell.memoryBytes / rate) * 1000);
   });
   const memcpy = Math.max(...counted.map(({ floors }) => floors.memcpyBytesPerSec));
   const floor = { name: 'memcpy of the memory', value: (cell.memoryBytes / memcpy) * 1000 };

@@ -78,8 +78,8 @@ function run(command: string, args: readonly string[]): void {
   try {
     execFileSync(command, args, { encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
   } catch (cause) {
-    const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${command} ${args.join(' ')}: ${said}`, {
+    const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `${command} ${args.join(' ')}: ${errorText}`, {
       hint: 'A shaped link needs root, network namespaces, and: apt-get install -y iproute2',
       cause,
     });

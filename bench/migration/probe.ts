@@ -10,7 +10,7 @@ import {
 } from '../../src/hypervisors/memory/control.ts';
 import { listGuestFiles } from '../../src/hypervisors/memory/guest-files.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 const WINDOW_MS = 20;
 
@@ -24,7 +24,7 @@ export class GuestProbe {
   /** Connects to a guest of the agent with this data directory. */
   static async open(dataDir: string, name: string): Promise<GuestProbe> {
     const path = socketPath(dataDir, name);
-    const control = await promised<GuestControl>((done) => connectControl(path, () => true, done));
+    const control = await toPromise<GuestControl>((done) => connectControl(path, () => true, done));
     return new GuestProbe(control);
   }
 
@@ -67,7 +67,7 @@ export class GuestProbe {
   }
 
   #ask<T>(command: string, schema: z.ZodType<T>): Promise<T> {
-    return promised((done) => this.#control.ask(command, schema, done));
+    return toPromise((done) => this.#control.ask(command, schema, done));
   }
 }
 

@@ -2,11 +2,11 @@ import { startDemoCluster } from '../../src/lab/cluster.ts';
 import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
+import { tickObserver } from './guest-observer.ts';
 import { type Rounds, runRounds, serveLabProcess } from './lab-process.ts';
 import { multifd, ONE_STREAM, type QemuTuning } from './qemu-alone.ts';
-import { DOWNTIME_LIMIT_MS, moveByAgents, moveByQemu, type VmHosts } from './qemu-run.ts';
-import { type BenchVm, serialFolderOf } from './qemu-vm.ts';
-import { tickWitness } from './witness.ts';
+import { DOWNTIME_LIMIT_MS, migrateWithAgents, migrateWithQemu, type VmHosts } from './qemu-run.ts';
+import { type BenchVm, serialDirectoryOf } from './qemu-vm.ts';
 
 /** `agents` is ours; `qemu` without channels is its plain migration, with channels multifd. `devices` moves no memory. */
 export type VmContender =
@@ -29,7 +29,7 @@ const OWN_PROCESSES = ['unshare', '--pid', '--mount-proc', '--kill-child'];
 const DEVICES_ALONE: QemuTuning = { capabilities: ['x-ignore-shared'] };
 
 async function runLab(plan: VmLabPlan): Promise<void> {
-  const { vm, folder, hosts, addressA } = plan;
+  const { vm, directory, hosts, addressA } = plan;
   const { addressB, enterB } = hosts;
   const cluster = await startDemoCluster({
     // QEMU's own migration is not encrypted either.
@@ -39,15 +39,18 @@ async function runLab(plan: VmLabPlan): Promise<void> {
   await cleanedUp(cluster.stop, async () => {
     await linked(cluster);
     await runRounds(plan, (contender, name) => {
-      const witness = () => tickWitness(serialFolderOf(folder, name));
-      const run = { vm, hosts, folder, name, witness, maxDowntimeMs: DOWNTIME_LIMIT_MS };
-      if (contender.type === 'devices') return moveByQemu(run, DEVICES_ALONE);
+      const createObserver = () => tickObserver(serialDirectoryOf(directory, name));
+      const run = { vm, hosts, directory, name, createObserver, maxDowntimeMs: DOWNTIME_LIMIT_MS };
+      if (contender.type === 'devices') return migrateWithQemu(run, DEVICES_ALONE);
       if (contender.type === 'agents')
-        return moveByAgents(run, cluster, {
+        return migrateWithAgents(run, cluster, {
           dataPath: contender.dataPath,
           verify: contender.verify,
         });
-      return moveByQemu(run, contender.channels === 0 ? ONE_STREAM : multifd(contender.channels));
+      return migrateWithQemu(
+        run,
+        contender.channels === 0 ? ONE_STREAM : multifd(contender.channels),
+      );
     });
   });
 }

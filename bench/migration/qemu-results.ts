@@ -8,7 +8,7 @@ import { sideResult } from '../harness.ts';
 import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
 import { totalCpuMs } from './process-meter.ts';
 import type { VmContender } from './qemu-lab.ts';
-import type { VmMove } from './qemu-run.ts';
+import type { VmMigration } from './qemu-run.ts';
 
 /** The margin by which dwcp's downtime may exceed QEMU's. */
 const DOWNTIME_OVER_MS_MAX = 50;
@@ -18,7 +18,7 @@ export interface Contender {
   readonly plan: VmContender;
 }
 
-export interface Course {
+export interface CaseRuns {
   readonly name: string;
   readonly repetitions: number;
   /** The targets on this link. Null at quick sizes. */
@@ -31,44 +31,44 @@ export interface Course {
   /** Ours comes first. */
   readonly contenders: readonly Contender[];
   /** Each contender's migrations. A failed one is null. */
-  readonly moves: readonly (VmMove | null)[][];
+  readonly migrations: readonly (VmMigration | null)[][];
 }
 
 type Figure = 'totalMs' | 'wholeMs' | 'downtimeMs' | 'agentBytes' | 'cpuSecondsPerGb';
 
 /** Source and destination together: agents, if any, and both QEMUs with the guest in them. */
-export function cpuSecondsPerGb({ wholeCpuMs, wireBytes }: VmMove): number {
+export function cpuSecondsPerGb({ wholeCpuMs, wireBytes }: VmMigration): number {
   return totalCpuMs(wholeCpuMs) / 1000 / (wireBytes / 1e9);
 }
 
 /** The rounds that every contender finished, so that samples stay paired. */
-function wholeRuns({ moves }: Course): VmMove[][] {
-  const rounds = Math.max(...moves.map((of) => of.length));
+function wholeRuns({ migrations }: CaseRuns): VmMigration[][] {
+  const rounds = Math.max(...migrations.map((of) => of.length));
   const whole = Array.from({ length: rounds }, (_, run) => run).filter((run) =>
-    moves.every((of) => (of[run] ?? null) !== null),
+    migrations.every((of) => (of[run] ?? null) !== null),
   );
-  return moves.map((of) => whole.flatMap((run) => of[run] ?? []));
+  return migrations.map((of) => whole.flatMap((run) => of[run] ?? []));
 }
 
 /** Failed moves are reported for every contender. */
-function failures({ name, contenders, moves }: Course): BenchResult[] {
+function failures({ name, contenders, migrations }: CaseRuns): BenchResult[] {
   return contenders.flatMap((contender, index) => {
-    const failed = (moves[index] ?? []).filter((move) => move === null).length;
+    const failed = (migrations[index] ?? []).filter((migration) => migration === null).length;
     if (failed === 0) return [];
     return [sideResult(`${name}: ${contender.name}: failed moves`, 'moves', false, [failed])];
   });
 }
 
-export function courseResults(course: Course): BenchResult[] {
-  const { contenders, aims } = course;
-  const runs = wholeRuns(course);
+export function caseResults(caseRuns: CaseRuns): BenchResult[] {
+  const { contenders, aims } = caseRuns;
+  const runs = wholeRuns(caseRuns);
   const samples = (index: number, figure: Figure) =>
     (runs[index] ?? []).map((each) =>
       figure === 'cpuSecondsPerGb' ? cpuSecondsPerGb(each) : each[figure],
     );
   const count = runs[0]?.length ?? 0;
   if (count === 0) {
-    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${course.name}: no run was finished by all`);
+    throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${caseRuns.name}: no run was finished by all`);
   }
   const devices = contenders.findIndex(({ plan }) => plan.type === 'devices');
   const peersOf = (figure: Figure): PeerResult[] =>
@@ -78,7 +78,7 @@ export function courseResults(course: Course): BenchResult[] {
         : [pairwise(name, samples(0, figure), samples(index, figure))],
     );
   const result = (what: string, unit: string, figure: Figure): BenchResult => ({
-    case: `${course.name}, memory not compared: ${what}`,
+    case: `${caseRuns.name}, memory not compared: ${what}`,
     unit,
     higherIsBetter: false,
     ours: summarize(samples(0, figure)),
@@ -98,7 +98,7 @@ export function courseResults(course: Course): BenchResult[] {
       ? []
       : [atMost(`ratio to the best of QEMU (${bestName})`, max, ratio.median)];
   };
-  const enough = aims === null ? [] : [atLeast('runs that count', course.repetitions, count)];
+  const enough = aims === null ? [] : [atLeast('runs that count', caseRuns.repetitions, count)];
   const downtimeMs = median(samples(0, 'downtimeMs'));
   const over = downtimeMs - median(samples(best, 'downtimeMs'));
   const rates = (runs[0] ?? []).map(({ wireBytes, totalMs }) => (1000 * wireBytes) / totalMs);
@@ -122,16 +122,16 @@ export function courseResults(course: Course): BenchResult[] {
       targets: judged('cpuSecondsPerGb'),
     },
     {
-      ...sideResult(`${course.name}: bytes sent by the total time`, 'bytes/s', true, rates),
+      ...sideResult(`${caseRuns.name}: bytes sent by the total time`, 'bytes/s', true, rates),
       targets:
         bytesPerSecMin === undefined ? [] : [atLeast('bytes/s', bytesPerSecMin, median(rates))],
     },
     sideResult(
-      `${course.name}: an agent's private memory`,
+      `${caseRuns.name}: an agent's private memory`,
       'bytes',
       false,
       samples(0, 'agentBytes'),
     ),
-    ...failures(course),
+    ...failures(caseRuns),
   ];
 }

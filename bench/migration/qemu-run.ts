@@ -13,6 +13,7 @@ import { HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
+import type { GuestObservation, GuestObserver } from './guest-observer.ts';
 import { type CpuTimes, type HostLoads, ProcessMeter } from './process-meter.ts';
 import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
 import {
@@ -25,9 +26,8 @@ import {
   type VmHandle,
 } from './qemu-vm.ts';
 import { FirstPageWatch, type Timeline } from './timeline.ts';
-import type { Testimony, Witness } from './witness.ts';
 
-export interface VmMove {
+export interface VmMigration {
   /** The time until the VM runs at its destination, including the start of the destination QEMU. */
   readonly runningMs: number;
   /** Also includes ending the source, and for dwcp the comparison of memory, if there is one. */
@@ -60,13 +60,13 @@ export interface VmHosts {
   readonly maxBandwidth?: number;
 }
 
-export interface VmRun<Seen extends Testimony = Testimony> {
+export interface VmRun<Seen extends GuestObservation = GuestObservation> {
   readonly vm: BenchVm;
   readonly hosts: VmHosts;
-  readonly folder: string;
+  readonly directory: string;
   readonly name: string;
   readonly maxDowntimeMs: number;
-  readonly witness: () => Witness<Seen>;
+  readonly createObserver: () => GuestObserver<Seen>;
   /** Reports progress as the share of memory that is no longer outstanding, from 0 to 1. */
   readonly onShare?: (share: number) => void;
 }
@@ -80,28 +80,33 @@ export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile' | '
 
 /** dwcp's default, and QEMU's. */
 export const DOWNTIME_LIMIT_MS = 300;
-const MOVED_WITHIN_MS = 1_200_000;
+const MIGRATION_TIMEOUT_MS = 1_200_000;
 /** `query-migrate` takes QEMU's global lock, so frequent polls would slow the peer down. */
 const POLL_MS = 250;
 /** Long enough for paced rounds to replace the first, large ones. */
-const HELD_MS = 2_000;
+const HOLD_DURATION_MS = 2_000;
 
-export async function moveByQemu<Seen extends Testimony>(
+export async function migrateWithQemu<Seen extends GuestObservation>(
   run: VmRun<Seen>,
   tuning: QemuTuning,
-): Promise<VmMove & Seen> {
-  const { vm, hosts, folder, name, maxDowntimeMs } = run;
+): Promise<VmMigration & Seen> {
+  const { vm, hosts, directory, name, maxDowntimeMs } = run;
   const sharesRam = tuning.capabilities.includes('x-ignore-shared');
-  return await withSource(run, sharesRam ? 'direct' : 'stream', async (source, witness) => {
+  return await withSource(run, sharesRam ? 'direct' : 'stream', async (source, observer) => {
     const uri = `tcp:${hosts.addressB}:${await freePort()}`;
     await tuneSource(source.qmp, tuning, { bytesPerSec: 0, ...hosts, maxDowntimeMs });
-    await witness.before();
+    await observer.before();
     const meter = new ProcessMeter({ sourceQemu: source.running.process.pid });
     const firstPage = new FirstPageWatch();
     let target: VmHandle | null = null;
     try {
       const startedAt = performance.now();
-      target = await launchDestination(vm, folder, name, sharesRam ? source.running : hosts.enterB);
+      target = await launchDestination(
+        vm,
+        directory,
+        name,
+        sharesRam ? source.running : hosts.enterB,
+      );
       meter.join('destinationQemu', target.running.process.pid);
       await listen(target.qmp, tuning, uri);
       const commandAt = performance.now();
@@ -113,8 +118,8 @@ export async function moveByQemu<Seen extends Testimony>(
         loads: meter.hostLoads(),
       }));
       const { ram } = await migrated(source.qmp, {
-        withinMs: MOVED_WITHIN_MS,
-        seldom: { everyMs: POLL_MS, until: resumed },
+        withinMs: MIGRATION_TIMEOUT_MS,
+        slowPolling: { everyMs: POLL_MS, until: resumed },
         onInfo: (info) => info.ram && share(run, info.ram.remaining),
       });
       const { atMs, cpuMs, loads } = await resumed;
@@ -129,7 +134,7 @@ export async function moveByQemu<Seen extends Testimony>(
         cpuMs,
         wholeCpuMs: meter.cpuMs(),
       };
-      const seen = await witness.after();
+      const seen = await observer.after();
       if (seen.fault !== null)
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${seen.fault}`);
       const bytes = { wireBytes: ram?.transferred ?? 0, memoryBytes: vm.memoryBytes };
@@ -143,21 +148,21 @@ export async function moveByQemu<Seen extends Testimony>(
   });
 }
 
-export async function moveByAgents<Seen extends Testimony>(
+export async function migrateWithAgents<Seen extends GuestObservation>(
   run: VmRun<Seen>,
   cluster: DemoCluster,
   way: AgentsWay,
-): Promise<VmMove & Seen> {
-  return await withSource(run, way.dataPath, async (source, witness) => {
+): Promise<VmMigration & Seen> {
+  return await withSource(run, way.dataPath, async (source, observer) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     const adopted = { qmpPath: source.running.qmpPath, sharedDisks: run.vm.sharedDisks ?? [] };
     await clientOf(cluster, 'a').startGuest('qemu', run.name, adopted);
     try {
       const command = await commandOf(run, cluster, way);
-      await witness.before();
+      await observer.before();
       const { receipt, ...times } = await timed(command, run, cluster, source);
       checkReceipt(receipt, way);
-      const seen = await witness.after();
+      const seen = await observer.after();
       assert(seen.fault === null, `the guest is what it was: ${seen.fault}`);
       const guest = (await clientOf(cluster, 'b').guests()).find((each) => each.name === run.name);
       assert(guest?.state === 'running', `"${run.name}" runs on b`);
@@ -185,11 +190,14 @@ async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Prom
   if (!isHeld) return (onProgress) => client.migrate(run.name, options, onProgress);
   const { migrationId } = await client.hold(run.name, options, () => {});
   // An operator's command can come at any moment between two paced rounds.
-  await delay(HELD_MS + Math.random() * 2 * HOLD_INTERVAL_MS);
+  await delay(HOLD_DURATION_MS + Math.random() * 2 * HOLD_INTERVAL_MS);
   return (onProgress) => client.cutover(migrationId, onProgress);
 }
 
-type Timed = Omit<VmMove, 'downtimeMs' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`> & {
+type Timed = Omit<
+  VmMigration,
+  'downtimeMs' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`
+> & {
   readonly receipt: MigrationReceipt;
 };
 
@@ -205,7 +213,7 @@ async function timed(
 ): Promise<Timed> {
   const sourceQemu = source.running.process.pid;
   const findDestination = (): number | undefined =>
-    qemusOf(run.folder, run.name).find((pid) => pid !== sourceQemu);
+    qemusOf(run.directory, run.name).find((pid) => pid !== sourceQemu);
   const meter = new ProcessMeter({
     sourceAgent: cluster.pid('a'),
     destinationAgent: cluster.pid('b'),
@@ -214,7 +222,7 @@ async function timed(
   });
   const firstPage = new FirstPageWatch();
   const startedAt = performance.now();
-  const arrive = (): Pick<VmMove, 'runningMs' | 'cpuMs' | 'loads'> => {
+  const arrive = (): Pick<VmMigration, 'runningMs' | 'cpuMs' | 'loads'> => {
     const runningMs = performance.now() - startedAt;
     const pid = findDestination();
     if (pid !== undefined) meter.join('destinationQemu', pid);
@@ -250,18 +258,18 @@ function checkReceipt(receipt: MigrationReceipt, { dataPath, verify }: AgentsWay
   );
 }
 
-export async function withSource<Seen extends Testimony, Result>(
-  { vm, folder, name, witness: watch }: VmRun<Seen>,
+export async function withSource<Seen extends GuestObservation, Result>(
+  { vm, directory, name, createObserver: watch }: VmRun<Seen>,
   dataPath: MemoryPath['dataPath'],
-  work: (source: VmHandle, witness: Witness<Seen>) => Promise<Result>,
+  work: (source: VmHandle, observer: GuestObserver<Seen>) => Promise<Result>,
 ): Promise<Result> {
-  const witness = watch();
+  const observer = watch();
   let source: VmHandle | null = null;
   try {
-    source = await startVm(vm, folder, name, dataPath);
-    return await work(source, witness);
+    source = await startVm(vm, directory, name, dataPath);
+    return await work(source, observer);
   } finally {
-    witness.close();
+    observer.close();
     source?.qmp.close();
     if (source !== null) await killVm(source.running);
   }

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { kill, readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { kill, readStartTicks } from '../../src/hypervisors/process-control.ts';
 import { OwnRam, type OwnRamUse } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
@@ -17,10 +17,10 @@ import { type LinuxGuestOptions, linuxGuest } from '../../src/lab/linux-guest.ts
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { isOver } from '../../src/protocols/vmm/status.ts';
+import { isMigrationOver } from '../../src/protocols/vmm/status.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { type MigrationInfo, queryMigration } from './query-migration.ts';
 
 export interface SavedVm {
@@ -75,16 +75,16 @@ export async function writerVm(options: LinuxGuestOptions): Promise<Omit<SavedVm
 }
 
 export async function benchVm(
-  folder: string,
+  directory: string,
   options: LinuxGuestOptions & { readonly hasHugePages: boolean; readonly isSparse: boolean },
 ): Promise<BenchVm> {
   const { qemu, args: plain } = await writerVm(options);
   const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
   const args = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
   const { memoryBytes, isSparse } = options;
-  const statePath = join(folder, `${memoryBytes}.state`);
+  const statePath = join(directory, `${memoryBytes}.state`);
   const vm = { qemu, args, statePath, memoryBytes, isSparse };
-  if (!isSparse) await bootAndSave(options.hasHugePages ? vm : withPrivateRam(vm), folder);
+  if (!isSparse) await bootAndSave(options.hasHugePages ? vm : withPrivateRam(vm), directory);
   return vm;
 }
 
@@ -105,10 +105,10 @@ export function withRamIn<Vm extends SavedVm>(vm: Vm, directory: string): Vm {
   return { ...vm, args: vm.args.map((arg) => arg.replace(SHARED_RAM, backend)) };
 }
 
-export async function bootAndSave(vm: SavedVm, folder: string): Promise<void> {
+export async function bootAndSave(vm: SavedVm, directory: string): Promise<void> {
   const name = `boot-${vm.memoryBytes}`;
-  const watch = new TickWatch([serialFolderOf(folder, name)]);
-  const { running, qmp } = await launchVm(vm, folder, name, []);
+  const watch = new TickWatch([serialDirectoryOf(directory, name)]);
+  const { running, qmp } = await launchVm(vm, directory, name, []);
   try {
     await watch.ready();
     const first = watch.report().operations;
@@ -135,37 +135,37 @@ export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo
 }
 
 /** The pids of the QEMUs of one run, known by the serial file that they share. */
-export function qemusOf(folder: string, name: string): readonly number[] {
-  const path = serialPath(folder, name);
+export function qemusOf(directory: string, name: string): readonly number[] {
+  const path = serialPath(directory, name);
   return allPids().filter((pid) => commandLine(pid).some((arg) => arg.includes(path)));
 }
 
-function serialPath(folder: string, name: string): string {
-  return join(serialFolderOf(folder, name), 'qemu-guests', 'vm', 'serial');
+function serialPath(directory: string, name: string): string {
+  return join(serialDirectoryOf(directory, name), 'qemu-guests', 'vm', 'serial');
 }
 
 /** The folder in which {@link TickWatch} looks for the serial port of the run. */
-export function serialFolderOf(folder: string, name: string): string {
-  const serialFolder = join(folder, `serial-${name}`);
-  mkdirSync(join(serialFolder, 'qemu-guests', 'vm'), { recursive: true });
-  return serialFolder;
+export function serialDirectoryOf(directory: string, name: string): string {
+  const serialDirectory = join(directory, `serial-${name}`);
+  mkdirSync(join(serialDirectory, 'qemu-guests', 'vm'), { recursive: true });
+  return serialDirectory;
 }
 
 export async function launchVm(
   vm: SavedVm,
-  folder: string,
+  directory: string,
   name: string,
   more: readonly string[],
   enter: readonly string[] = [],
   ram: OwnRamUse | null = null,
 ): Promise<VmHandle> {
-  const serial = serialPath(folder, name.replace(/^dest-/, ''));
+  const serial = serialPath(directory, name.replace(/^dest-/, ''));
   const args = [
     ...vm.args.map((arg) => arg.replaceAll('@SERIAL@', serial)),
     ...NAMED_THREADS,
     ...more,
   ];
-  const runDirectory = join(folder, name);
+  const runDirectory = join(directory, name);
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
     : ram !== null
@@ -189,7 +189,7 @@ export async function launchVm(
     onEvent: ({ name, data }) => {
       if (name === 'STOP') pausedAtMs = performance.now();
       if (name === 'RESUME') onResume(performance.now());
-      if (name === 'MIGRATION' && isOver({ status: String(data['status']) })) onEnd();
+      if (name === 'MIGRATION' && isMigrationOver({ status: String(data['status']) })) onEnd();
       if (name === 'MIGRATION' && data['status'] === 'pre-switchover') onSwitchover();
     },
     onClose: () => onEnd(),
@@ -236,13 +236,13 @@ async function launchOn(
 /** Starts a VM from the saved state. */
 async function restoreVm(
   vm: SavedVm,
-  folder: string,
+  directory: string,
   name: string,
   dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
   const handle = await launchVm(
     vm,
-    folder,
+    directory,
     name,
     ['-S', '-incoming', 'defer'],
     [],
@@ -273,14 +273,14 @@ async function useFileFormat(qmp: Qmp, state: boolean): Promise<void> {
 
 export function startVm(
   vm: BenchVm,
-  folder: string,
+  directory: string,
   name: string,
   dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
-  if (!vm.isSparse) return restoreVm(vm, folder, name, dataPath);
+  if (!vm.isSparse) return restoreVm(vm, directory, name, dataPath);
   return launchVm(
     dataPath === 'direct' ? vm : forStream(vm),
-    folder,
+    directory,
     name,
     [],
     [],
@@ -294,14 +294,14 @@ export function startVm(
  */
 export function launchDestination(
   vm: BenchVm,
-  folder: string,
+  directory: string,
   name: string,
   place: readonly string[] | RunningQemu,
 ): Promise<VmHandle> {
   const [destination, more] = [`dest-${name}`, ['-incoming', 'defer']];
   if ('process' in place)
-    return launchVm(vm, folder, destination, more, [], { former: place.process });
-  return launchVm(forStream(vm), folder, destination, more, place);
+    return launchVm(vm, directory, destination, more, [], { former: place.process });
+  return launchVm(forStream(vm), directory, destination, more, place);
 }
 
 function ramFor(dataPath: MemoryPath['dataPath']): OwnRamUse | null {
@@ -313,7 +313,7 @@ function forStream(vm: BenchVm): SavedVm {
 }
 
 export async function killVm({ process }: RunningQemu): Promise<void> {
-  await promised<void>((done) => kill(process, done));
+  await toPromise<void>((done) => kill(process, done));
   // Waits until the process is reaped, because only its last thread closes the devices.
   while (existsSync(`/proc/${process.pid}`)) await delay(POLL_MS);
 }
@@ -321,7 +321,7 @@ export async function killVm({ process }: RunningQemu): Promise<void> {
 interface MigratedOptions {
   readonly withinMs?: number;
   /** Polls less often until the promise resolves. */
-  readonly seldom?: { readonly everyMs: number; readonly until: Promise<unknown> };
+  readonly slowPolling?: { readonly everyMs: number; readonly until: Promise<unknown> };
   readonly onInfo?: (info: MigrationInfo) => void;
 }
 
@@ -329,7 +329,7 @@ interface MigratedOptions {
  * Resolves with the result of `query-migrate` once the incoming or outgoing migration is complete.
  */
 export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise<MigrationInfo> {
-  const { withinMs = MIGRATED_WITHIN_MS, seldom, onInfo } = options;
+  const { withinMs = MIGRATED_WITHIN_MS, slowPolling, onInfo } = options;
   const deadlineMs = performance.now() + withinMs;
   for (;;) {
     const info = await queryMigration(qmp);
@@ -340,6 +340,7 @@ export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise
       throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration is ${info.status}: ${why}`);
     }
     await delay(POLL_MS);
-    if (seldom !== undefined) await Promise.race([delay(seldom.everyMs), seldom.until]);
+    if (slowPolling !== undefined)
+      await Promise.race([delay(slowPolling.everyMs), slowPolling.until]);
   }
 }

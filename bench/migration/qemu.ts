@@ -4,10 +4,10 @@ import { formatFigure } from '../harness.ts';
 import { type RunReport, runLabProcess } from './lab-process.ts';
 import { onShapedLink } from './namespaces.ts';
 import type { VmLabPlan } from './qemu-lab.ts';
-import { type Contender, type Course, courseResults, cpuSecondsPerGb } from './qemu-results.ts';
-import type { VmMove } from './qemu-run.ts';
+import { type CaseRuns, type Contender, caseResults, cpuSecondsPerGb } from './qemu-results.ts';
+import type { VmMigration } from './qemu-run.ts';
 import { type BenchVm, benchVm } from './qemu-vm.ts';
-import { inVmFolder } from './vm-folder.ts';
+import { withVmDirectory } from './vm-directory.ts';
 
 const LINK_BITS_PER_SEC = 1e9;
 /** A guest that fills no more than this share stays sparse, and never gets huge pages. */
@@ -28,18 +28,18 @@ export async function qemuResults(
   options: BenchRunOptions,
   settings: VmSettings,
 ): Promise<BenchResult[]> {
-  return inVmFolder(async (folder) => {
+  return withVmDirectory(async (directory) => {
     const isSparse = settings.fillPercent <= SPARSE_PERCENT_MAX;
     const hasHugePages = settings.hasHugePages && !isSparse;
-    const vm = await benchVm(folder, { ...settings, isSparse, hasHugePages });
+    const vm = await benchVm(directory, { ...settings, isSparse, hasHugePages });
     const size = formatBytes(settings.memoryBytes) + (hasHugePages ? ' in huge pages' : '');
     const guest = `qemu ${size} fill=${settings.fillPercent}% writes=${formatBytes(settings.dirtyBytesPerSec)}/s`;
     options.onProgress(`${guest}: ready`);
     const contenders = [OURS, OURS_STREAM, ...plannedRivals(options.quick)];
-    const common = { vm, folder, options, repetitions: settings.repetitions };
-    const gigabit = (): Promise<Course> =>
+    const common = { vm, directory, options, repetitions: settings.repetitions };
+    const gigabit = (): Promise<CaseRuns> =>
       onShapedLink(LINK_BITS_PER_SEC, ({ addresses, enter }) =>
-        runCourse({
+        runCase({
           ...common,
           name: `${guest}, link of 1 Gbit/s`,
           aims: options.quick ? null : { ratiosMax: { totalMs: 1.15 } },
@@ -49,8 +49,8 @@ export async function qemuResults(
           hosts: { addressB: addresses.b, enterB: enter.b, bytesPerSec: LINK_BITS_PER_SEC / 8 },
         }),
       );
-    const loopback = (): Promise<Course> =>
-      runCourse({
+    const loopback = (): Promise<CaseRuns> =>
+      runCase({
         ...common,
         name: `${guest}, bare loopback`,
         aims: options.quick ? null : loopbackAims(hasHugePages),
@@ -59,13 +59,13 @@ export async function qemuResults(
         contenders: [...contenders, OURS_STRICT, DEVICES],
         hosts: { addressB: '127.0.0.1', enterB: [] },
       });
-    const courses: Course[] = [];
+    const courses: CaseRuns[] = [];
     for (const link of settings.links) {
       const isOutwritten = link === 'gigabit' && settings.dirtyBytesPerSec >= LINK_BITS_PER_SEC / 8;
       if (isOutwritten) options.onProgress(`${guest}: not moved over 1 Gbit/s, which it outwrites`);
       else courses.push(await { gigabit, loopback }[link]());
     }
-    return courses.flatMap(courseResults);
+    return courses.flatMap(caseResults);
   });
 }
 
@@ -73,7 +73,7 @@ export async function qemuResults(
  * Only preallocated huge pages get a rate target: faulting in a new page costs more than sending
  * it.
  */
-function loopbackAims(hasHugePages: boolean): Course['aims'] {
+function loopbackAims(hasHugePages: boolean): CaseRuns['aims'] {
   const aims = { ratiosMax: { totalMs: 1, cpuSecondsPerGb: 1.2 }, downtimeMsMax: 100 };
   return hasHugePages ? { ...aims, bytesPerSecMin: 2.4e9 } : aims;
 }
@@ -104,39 +104,39 @@ function plannedRivals(quick: boolean): Contender[] {
   }));
 }
 
-interface CourseOptions extends Omit<Course, 'moves'> {
+interface CaseOptions extends Omit<CaseRuns, 'migrations'> {
   readonly vm: BenchVm;
-  readonly folder: string;
+  readonly directory: string;
   readonly options: BenchRunOptions;
   readonly enterA: readonly string[];
   readonly addressA: string;
   readonly hosts: VmLabPlan['hosts'];
 }
 
-async function runCourse(course: CourseOptions): Promise<Course> {
-  const { name, vm, folder, contenders, repetitions, aims, options } = course;
+async function runCase(course: CaseOptions): Promise<CaseRuns> {
+  const { name, vm, directory, contenders, repetitions, aims, options } = course;
   const { enterA, addressA, hosts } = course;
-  const moves = contenders.map((): (VmMove | null)[] => []);
+  const migrations = contenders.map((): (VmMigration | null)[] => []);
   const plan: VmLabPlan = {
     vm,
-    folder,
+    directory,
     hosts,
     addressA,
     repetitions,
     contenders: contenders.map((each) => each.plan),
   };
   const script = new URL('./qemu-lab.js', import.meta.url);
-  await runLabProcess<RunReport<VmMove>>({ script, enter: enterA, plan }, (report) => {
+  await runLabProcess<RunReport<VmMigration>>({ script, enter: enterA, plan }, (report) => {
     const who = `${name}: ${contenders[report.contender]?.name}`;
-    const move = report.type === 'moved' ? report.move : null;
-    moves[report.contender]?.push(move);
+    const migration = report.type === 'moved' ? report.migration : null;
+    migrations[report.contender]?.push(migration);
     if (report.type === 'failed') return options.onProgress(`${who}: failed: ${report.error}`);
     options.onProgress(
-      `${who}: total ${formatFigure(report.move.totalMs)} ms, ` +
-        `downtime ${formatFigure(report.move.downtimeMs)} ms, ` +
-        `${formatBytes(report.move.wireBytes)} sent, ` +
-        `CPU ${formatFigure(cpuSecondsPerGb(report.move))} s/GB`,
+      `${who}: total ${formatFigure(report.migration.totalMs)} ms, ` +
+        `downtime ${formatFigure(report.migration.downtimeMs)} ms, ` +
+        `${formatBytes(report.migration.wireBytes)} sent, ` +
+        `CPU ${formatFigure(cpuSecondsPerGb(report.migration))} s/GB`,
     );
   });
-  return { name, repetitions, aims, contenders, moves };
+  return { name, repetitions, aims, contenders, migrations };
 }

@@ -1,7 +1,7 @@
 /** QMP's `query-migrate`. */
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 
-export { isOver } from '../../src/protocols/vmm/status.ts';
+export { isMigrationOver } from '../../src/protocols/vmm/status.ts';
 
 /** The result of `query-migrate`. Before the first migration it has no status. */
 export interface MigrationInfo {

@@ -6,10 +6,10 @@ import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts, removeVm } from '../cluster.ts';
 import { until } from '../until.ts';
 
-export type Accident = 'cut' | 'destination' | 'source';
+export type InjectedFault = 'cut' | 'destination' | 'source';
 
 /** This process's argument, as JSON. */
-export interface ResumeInside {
+export interface ResumeEndPlan {
   readonly addresses: { readonly a: string; readonly b: string };
   readonly enterB: readonly string[];
   readonly windowBytes: number;
@@ -17,11 +17,11 @@ export interface ResumeInside {
   readonly dirtyBytesPerSec: number;
 }
 
-export type ResumeQuestion =
-  | { readonly type: 'move'; readonly accident: Accident; readonly share: number }
+export type ResumeRequest =
+  | { readonly type: 'move'; readonly accident: InjectedFault; readonly share: number }
   | { readonly type: 'done' };
 
-export interface ResumeMove {
+export interface ResumedMigration {
   /** An estimate of the guest's writes during the move: the requested rate times the duration. */
   readonly writtenBytes: number;
   readonly heldPages: number;
@@ -30,7 +30,7 @@ export interface ResumeMove {
 export type ResumeAnswer =
   | { readonly type: 'ready' }
   | { readonly type: 'cut'; readonly isCut: boolean }
-  | { readonly type: 'moved'; readonly move: ResumeMove }
+  | { readonly type: 'moved'; readonly migration: ResumedMigration }
   | { readonly type: 'failed'; readonly message: string };
 
 /** The link is cut for longer than its timeout for an unreachable peer. */
@@ -38,28 +38,28 @@ const CUT_MS = 7_000;
 const POLL_MS = 50;
 
 class ResumeEnd {
-  readonly #inside: ResumeInside;
+  readonly #plan: ResumeEndPlan;
   readonly #cluster: DemoCluster;
-  #moves = 0;
+  #migrationCount = 0;
   #onDone: () => void = () => {};
 
-  constructor(inside: ResumeInside, cluster: DemoCluster) {
-    this.#inside = inside;
+  constructor(plan: ResumeEndPlan, cluster: DemoCluster) {
+    this.#plan = plan;
     this.#cluster = cluster;
   }
 
-  hear(question: ResumeQuestion): void {
-    if (question.type === 'done') return this.#onDone();
-    this.#move(question.accident, question.share).then(
-      (move) => tell({ type: 'moved', move }),
+  receive(request: ResumeRequest): void {
+    if (request.type === 'done') return this.#onDone();
+    this.#migrate(request.accident, request.share).then(
+      (migration) => tell({ type: 'moved', migration }),
       (error: unknown) => tell({ type: 'failed', message: String(error) }),
     );
   }
 
-  async #move(accident: Accident, share: number): Promise<ResumeMove> {
-    const { memoryBytes, dirtyBytesPerSec } = this.#inside;
-    this.#moves += 1;
-    const name = `vm${this.#moves}`;
+  async #migrate(accident: InjectedFault, share: number): Promise<ResumedMigration> {
+    const { memoryBytes, dirtyBytesPerSec } = this.#plan;
+    this.#migrationCount += 1;
+    const name = `vm${this.#migrationCount}`;
     await linked(this.#cluster);
     const guest = { memoryBytes, dirtyBytesPerSec, zeroShare: 0 };
     await clientOf(this.#cluster, 'a').startGuest('memory', name, guest);
@@ -68,7 +68,7 @@ class ResumeEnd {
     const strikeAt = share * memoryBytes;
     const ended = clientOf(this.#cluster, 'a')
       .migrate(name, { to: 'b' }, ({ ackedBytes }) => {
-        if (ackedBytes >= strikeAt) strike ??= this.#strike(accident);
+        if (ackedBytes >= strikeAt) strike ??= this.#injectFault(accident);
       })
       // The call is expected to fail when the source's agent is killed.
       .catch((error: unknown) => (accident === 'source' ? null : Promise.reject(error)));
@@ -83,7 +83,7 @@ class ResumeEnd {
     return { writtenBytes: dirtyBytesPerSec * seconds, heldPages };
   }
 
-  async #strike(accident: Accident): Promise<void> {
+  async #injectFault(accident: InjectedFault): Promise<void> {
     if (accident === 'cut') {
       await this.#cut(true);
       await delay(CUT_MS);
@@ -116,15 +116,15 @@ function tell(answer: ResumeAnswer): void {
   if (process.connected) process.send?.(answer);
 }
 
-const inside = JSON.parse(process.argv[2] ?? '') as ResumeInside;
-const { addresses, enterB, windowBytes } = inside;
+const endPlan = JSON.parse(process.argv[2] ?? '') as ResumeEndPlan;
+const { addresses, enterB, windowBytes } = endPlan;
 const cluster = await startDemoCluster({
   ...onTwoHosts(addresses, enterB),
   // No compression, so that link bytes equal page bytes. Small chunks, so that the fault hits close
   // to the chosen percentage.
   settings: { link: { mode: 'datacenter', streams: 4, chunkBytes: '256KiB', windowBytes } },
 });
-const end = new ResumeEnd(inside, cluster);
-process.on('message', (question) => end.hear(question as ResumeQuestion));
+const end = new ResumeEnd(endPlan, cluster);
+process.on('message', (request) => end.receive(request as ResumeRequest));
 process.once('disconnect', () => void cluster.stop());
 tell({ type: 'ready' });

@@ -14,11 +14,11 @@ import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../docu
 import { benchDocument, formatFigure } from '../harness.ts';
 import { atMost, summarize } from '../statistics.ts';
 import type {
-  Accident,
+  InjectedFault,
   ResumeAnswer,
-  ResumeInside,
-  ResumeMove,
-  ResumeQuestion,
+  ResumedMigration,
+  ResumeEndPlan,
+  ResumeRequest,
 } from './resume-end.ts';
 
 const MIB = 2 ** 20;
@@ -35,7 +35,7 @@ export const resumeBench: Bench = {
 };
 
 interface Cell {
-  readonly accident: Accident;
+  readonly accident: InjectedFault;
   readonly share: number;
   readonly ratios: number[];
   readonly extraBytes: number[];
@@ -43,7 +43,7 @@ interface Cell {
 
 async function runResumeBench(options: BenchRunOptions): Promise<BenchDocument> {
   const shares = options.quick ? [0.5] : [0.1, 0.5, 0.9];
-  const accidents: readonly Accident[] = ['cut', 'destination', 'source'];
+  const accidents: readonly InjectedFault[] = ['cut', 'destination', 'source'];
   const cells = accidents.flatMap((accident) =>
     shares.map((share): Cell => ({ accident, share, ratios: [], extraBytes: [] })),
   );
@@ -51,17 +51,17 @@ async function runResumeBench(options: BenchRunOptions): Promise<BenchDocument> 
   const dirtyBytesPerSec = 2 * MIB;
   await withWan({ profile: SHAPE }, async (wan) => {
     const { addresses, enter } = wan;
-    const inside: ResumeInside = {
+    const endPlan: ResumeEndPlan = {
       addresses,
       enterB: enter.b,
       windowBytes: WINDOW_BYTES,
       memoryBytes,
       dirtyBytesPerSec,
     };
-    await withEnd(wan, inside, async (move) => {
+    await withEnd(wan, endPlan, async (migrate) => {
       for (let run = 0; run < (options.quick ? 1 : 5); run += 1) {
         for (const cell of cells) {
-          const { sentBytes, writtenBytes, heldPages } = await move(cell.accident, cell.share);
+          const { sentBytes, writtenBytes, heldPages } = await migrate(cell.accident, cell.share);
           const extraBytes = Math.max(0, sentBytes - memoryBytes);
           const allowedBytes = writtenBytes + WINDOW_BYTES;
           cell.ratios.push(extraBytes / allowedBytes);
@@ -104,18 +104,20 @@ function resultsOf(cell: Cell): BenchResult[] {
   ];
 }
 
-interface CountedMove extends ResumeMove {
+interface CountedMigration extends ResumedMigration {
   readonly sentBytes: number;
 }
 
 /** The child runs in host a's namespace, because both agents are reachable only from inside the WAN. */
 async function withEnd(
   wan: Wan,
-  inside: ResumeInside,
-  work: (move: (accident: Accident, share: number) => Promise<CountedMove>) => Promise<void>,
+  endPlan: ResumeEndPlan,
+  work: (
+    migrate: (accident: InjectedFault, share: number) => Promise<CountedMigration>,
+  ) => Promise<void>,
 ): Promise<void> {
   const [first = '', ...rest] = wan.enter.a;
-  const child = fork(PROGRAM, [JSON.stringify(inside)], {
+  const child = fork(PROGRAM, [JSON.stringify(endPlan)], {
     execPath: first,
     execArgv: [...rest, process.execPath],
     env: { ...process.env, DWCP_NO_SETUP: '1' },
@@ -129,32 +131,32 @@ async function withEnd(
     new Promise((resolve, reject) => {
       const died = (): void => reject(new DwcpError('ERR_DWCP_CLOSED', 'the moving end died'));
       child.once('exit', died);
-      child.once('message', (said) => {
+      child.once('message', (reply) => {
         child.off('exit', died);
-        resolve(said as ResumeAnswer);
+        resolve(reply as ResumeAnswer);
       });
     });
-  const say = (question: ResumeQuestion): void => void child.send(question);
-  const move = async (accident: Accident, share: number): Promise<CountedMove> => {
+  const send = (request: ResumeRequest): void => void child.send(request);
+  const migrate = async (accident: InjectedFault, share: number): Promise<CountedMigration> => {
     const before = (await wan.stats()).ab;
-    say({ type: 'move', accident, share });
+    send({ type: 'move', accident, share });
     for (;;) {
-      const said = await answer();
-      if (said.type === 'failed') throw new DwcpError('ERR_DWCP_GUEST_FAILED', said.message);
-      if (said.type === 'moved') {
+      const reply = await answer();
+      if (reply.type === 'failed') throw new DwcpError('ERR_DWCP_GUEST_FAILED', reply.message);
+      if (reply.type === 'moved') {
         const after = (await wan.stats()).ab;
         const packets = after.deliveredPackets - before.deliveredPackets;
         const bytes = after.deliveredBytes - before.deliveredBytes;
-        return { ...said.move, sentBytes: bytes - packets * HEADER_BYTES };
+        return { ...reply.migration, sentBytes: bytes - packets * HEADER_BYTES };
       }
-      assert(said.type === 'cut', 'the end asks for the link to be cut or healed');
-      await wan.set({ cut: said.isCut });
-      say({ type: 'done' });
+      assert(reply.type === 'cut', 'the end asks for the link to be cut or healed');
+      await wan.set({ cut: reply.isCut });
+      send({ type: 'done' });
     }
   };
   await cleanedUp(stop, async () => {
     const ready = await answer();
     assert(ready.type === 'ready', 'the end begins by saying that it is ready');
-    await work(move);
+    await work(migrate);
   });
 }

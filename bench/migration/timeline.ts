@@ -12,7 +12,7 @@ export interface Timeline {
 
 /** More than control messages send in the time that this takes. */
 const PAGES_BYTES_MIN = 64 * 1024;
-const LOOK_EVERY_MS = 5;
+const POLL_INTERVAL_MS = 5;
 
 /** Sees the first pages leave, in the counters of this network namespace. */
 export class FirstPageWatch {
@@ -28,7 +28,7 @@ export class FirstPageWatch {
       if (sentBytes() < enoughBytes) return;
       this.#seenAtMs = performance.now();
       this.close();
-    }, LOOK_EVERY_MS);
+    }, POLL_INTERVAL_MS);
   }
 
   timeline(runningMs: number, pauseMs: number, wholeMs: number): Timeline {

@@ -37,7 +37,7 @@ export class EtcdGroup {
     this.#clients = addresses.map((address) => new KvClient(address));
   }
 
-  static async start(folder: string): Promise<EtcdGroup> {
+  static async start(directory: string): Promise<EtcdGroup> {
     const { binary, version } = findEtcd();
     const ports = await freePorts(2 * MEMBERS);
     const members = Array.from({ length: MEMBERS }, (_, index) => ({
@@ -52,12 +52,12 @@ export class EtcdGroup {
       '--election-timeout',
       `${ELECTION_MS}`,
     ];
-    mkdirSync(folder, { recursive: true });
+    mkdirSync(directory, { recursive: true });
     const processes = members.map(({ name, peer, client }) =>
       spawn(
         binary,
         [
-          ...['--name', name, '--data-dir', join(folder, name), ...timing],
+          ...['--name', name, '--data-dir', join(directory, name), ...timing],
           ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
           ...['--listen-client-urls', `http://${client}`],
           ...['--advertise-client-urls', `http://${client}`],

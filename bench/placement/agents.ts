@@ -2,11 +2,11 @@ import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import { until } from '../until.ts';
 
-const LOOK_EVERY_MS = 50;
+const POLL_INTERVAL_MS = 50;
 const WITHIN_MS = 300_000;
 
-export function ended(client: AdminClient, planId: string): Promise<Plan> {
-  return found(`the end of plan ${planId}`, async () =>
+export function waitForPlanEnd(client: AdminClient, planId: string): Promise<Plan> {
+  return pollUntilFound(`the end of plan ${planId}`, async () =>
     (await client.plans()).find(({ id, state }) => id === planId && state === 'ended'),
   );
 }
@@ -15,9 +15,9 @@ export function ended(client: AdminClient, planId: string): Promise<Plan> {
  * Polls `look` until it returns a truthy value. Errors are retried, because the agent may be
  * restarting.
  */
-export function found<T>(what: string, look: () => Promise<T | undefined>): Promise<T> {
-  return until(() => look().catch(() => undefined), what, {
+export function pollUntilFound<T>(what: string, poll: () => Promise<T | undefined>): Promise<T> {
+  return until(() => poll().catch(() => undefined), what, {
     withinMs: WITHIN_MS,
-    everyMs: LOOK_EVERY_MS,
+    everyMs: POLL_INTERVAL_MS,
   });
 }

@@ -142,7 +142,7 @@ function actionsOf(
     evaluator.move(vm, host);
     const reward = (cost - evaluator.cost) / unit;
     const features = [reward, overload(host), overload(here), Number(host === here), progress];
-    const isLegal = evaluator.broken === 0;
+    const isLegal = evaluator.violationCount === 0;
     evaluator.move(vm, here);
     return isLegal ? [{ host, reward, features }] : [];
   });

@@ -8,12 +8,12 @@ import { fileURLToPath } from 'node:url';
 import { cleanedUp } from '../../src/lab/interruption.ts';
 import { link } from '../../src/lab/wan/profiles.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept } from '../../src/util/input/form.ts';
-import { amount, whole } from '../../src/util/input/number.ts';
+import { byteAmount, integerInRange } from '../../src/util/input/number.ts';
+import { validateInput } from '../../src/util/input/validator.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { chosen } from '../settings.ts';
-import type { Course, Report } from './evacuation/operator.ts';
+import { resolveSettings } from '../settings.ts';
+import type { EvacuationSetup, Report } from './evacuation/operator.ts';
 import { withStar } from './evacuation/star.ts';
 
 export const evacuateBench: Bench = {
@@ -30,14 +30,25 @@ async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<Be
   const sizes = quick
     ? { guests: '2', smallest: '2MiB', repetitions: '1' }
     : { guests: '10', smallest: '24MiB', repetitions: '5' };
-  const said = chosen({ rate: '100Mbit/s', roundTripMs: '4', ...sizes }, settings);
-  const bytes = amount('from 1MiB to 16GiB', { min: MIB, max: 2 ** 34 });
+  const chosenSettings = resolveSettings(
+    { rate: '100Mbit/s', roundTripMs: '4', ...sizes },
+    settings,
+  );
+  const bytes = byteAmount('from 1MiB to 16GiB', { min: MIB, max: 2 ** 34 });
   const course = {
-    bytesPerSec: accept(bytes, 'rate', said.rate),
-    roundTripMs: accept(whole({ min: 0, max: 200 }), 'roundTripMs', said.roundTripMs),
-    guests: accept(whole({ min: 2, max: 32 }), 'guests', said.guests),
-    smallestBytes: accept(bytes, 'smallest', said.smallest),
-    repetitions: accept(whole({ min: 1, max: 100 }), 'repetitions', said.repetitions),
+    bytesPerSec: validateInput(bytes, 'rate', chosenSettings.rate),
+    roundTripMs: validateInput(
+      integerInRange({ min: 0, max: 200 }),
+      'roundTripMs',
+      chosenSettings.roundTripMs,
+    ),
+    guests: validateInput(integerInRange({ min: 2, max: 32 }), 'guests', chosenSettings.guests),
+    smallestBytes: validateInput(bytes, 'smallest', chosenSettings.smallest),
+    repetitions: validateInput(
+      integerInRange({ min: 1, max: 100 }),
+      'repetitions',
+      chosenSettings.repetitions,
+    ),
   };
   const shape = link({ rateBitsPerSec: 8 * course.bytesPerSec, roundTripMs: course.roundTripMs });
   const results = await withStar(shape, (star) => operate({ ...course, star }, onProgress));
@@ -46,7 +57,7 @@ async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<Be
 
 /** The operator runs on host a, since no agent can be reached from outside the lab. */
 async function operate(
-  course: Course,
+  course: EvacuationSetup,
   onProgress: BenchRunOptions['onProgress'],
 ): Promise<readonly BenchResult[]> {
   const [enter = '', ...args] = course.star.enter['a'] ?? [];

@@ -4,13 +4,13 @@
  * forecast uses only earlier samples.
  */
 import { join } from 'node:path';
-import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
+import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { Ar1, Ewma } from '../../src/protocols/forecast/predictors.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
 import { readTraces, type TraceSets } from './link-traces.ts';
 import { type Lstm, trainLstm } from './lstm.ts';
@@ -33,9 +33,12 @@ const WARM_UP = 24;
 
 function run({ quick, settings, onProgress }: BenchRunOptions) {
   const data = process.env['DWCP_DATA'];
-  const { traces } = chosen({ traces: data === undefined ? '' : join(data, 'traces') }, settings);
+  const { traces } = resolveSettings(
+    { traces: data === undefined ? '' : join(data, 'traces') },
+    settings,
+  );
   if (traces === '') onProgress('no DWCP_DATA and no --set traces=FOLDER: made-up links');
-  const sets = traces === '' ? madeUp(quick ? 2 : 10) : readTraces(traces);
+  const sets = traces === '' ? syntheticTraces(quick ? 2 : 10) : readTraces(traces);
   const models = Array.from({ length: FOLDS }, (_, fold) => {
     onProgress(`training LSTM ${fold + 1} of ${FOLDS}`);
     const others = [...sets.values()].flatMap((links) =>
@@ -70,7 +73,7 @@ function resultsOf(
   models: readonly Lstm[],
 ): readonly BenchResult[] {
   const figures = links.flatMap((link, at) =>
-    link.length > WARM_UP + HORIZON ? judge(link, models[at % FOLDS] as Lstm) : [],
+    link.length > WARM_UP + HORIZON_SAMPLES ? judge(link, models[at % FOLDS] as Lstm) : [],
   );
   if (figures.length === 0) return [];
   const values = sum(figures.map((each) => each.values));
@@ -130,8 +133,8 @@ function judge(link: readonly number[], lstm: Lstm): LinkFigures {
   const times: number[] = [];
   let [values, forecasts, unknown] = [0, 0, 0];
   for (const [at, value] of link.entries()) {
-    const next = link.slice(at + 1, at + 1 + HORIZON);
-    if (next.length < HORIZON) break;
+    const next = link.slice(at + 1, at + 1 + HORIZON_SAMPLES);
+    if (next.length < HORIZON_SAMPLES) break;
     const begun = process.hrtime.bigint();
     ours.add(value);
     const forecast = ours.forecast();
@@ -139,10 +142,15 @@ function judge(link: readonly number[], lstm: Lstm): LinkFigures {
     ewma.add(value);
     ar1.add(value);
     if (at < WARM_UP || forecast === null) continue;
-    const actual = sum(next) / HORIZON;
-    const said = [forecast.bytesPerSec, value, ewma.mean() ?? value, ar1.mean(HORIZON) ?? value];
-    said.push(lstm.forecast(link.slice(0, at + 1)));
-    for (const [index, each] of said.entries()) {
+    const actual = sum(next) / HORIZON_SAMPLES;
+    const predictions = [
+      forecast.bytesPerSec,
+      value,
+      ewma.mean() ?? value,
+      ar1.mean(HORIZON_SAMPLES) ?? value,
+    ];
+    predictions.push(lstm.forecast(link.slice(0, at + 1)));
+    for (const [index, each] of predictions.entries()) {
       errors[index] = (errors[index] ?? 0) + Math.abs(each - actual);
     }
     values += actual;
@@ -170,7 +178,7 @@ function percent(part: number, whole: number): number {
 }
 
 /** Synthetic mean-reverting traces, so that the benchmark also runs without recorded ones. */
-function madeUp(count: number): TraceSets {
+function syntheticTraces(count: number): TraceSets {
   const chance = seededStream(18);
   const links = Array.from({ length: count }, () => {
     let offset = 0;

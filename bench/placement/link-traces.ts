@@ -9,12 +9,12 @@ import { SAMPLE_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
 /** Traces by set. A trace is a list of five-second means, in bytes per second. */
 export type TraceSets = ReadonlyMap<string, readonly (readonly number[])[]>;
 
-export function readTraces(folder: string): TraceSets {
+export function readTraces(directory: string): TraceSets {
   const sets = new Map<string, (readonly number[])[]>();
-  for (const file of readdirSync(folder).sort()) {
+  for (const file of readdirSync(directory).sort()) {
     const set = /^(.+)-\d+\.txt$/.exec(file)?.[1];
     if (set === undefined) continue;
-    const trace = resampled(readFileSync(join(folder, file), 'utf8'));
+    const trace = resampled(readFileSync(join(directory, file), 'utf8'));
     sets.set(set, [...(sets.get(set) ?? []), trace]);
   }
   return sets;

@@ -2,7 +2,7 @@
  * A small LSTM as a contender for the forecast of a link. Rates go in and out as logarithms of their ratio to the mean of the
  * window, so that one model serves links of any speed.
  */
-import { HORIZON } from '../../src/protocols/forecast/link-forecast.ts';
+import { HORIZON_SAMPLES } from '../../src/protocols/forecast/link-forecast.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
 import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
 import { Layer } from './layer.ts';
@@ -37,15 +37,15 @@ export class Lstm {
     const ofStates = hidden.map(() => 0);
     for (const { input, cells } of steps.reverse()) {
       const ofGates: number[] = [];
-      cells.forEach(({ write, keep, show, news, before, state }, at) => {
+      cells.forEach(({ write, keep, show, news: candidate, before, state }, at) => {
         const [slope, shown] = [ofHidden[at] ?? 0, Math.tanh(state)];
         const ofState = (ofStates[at] ?? 0) + slope * show * (1 - shown ** 2);
         ofStates[at] = ofState * keep;
         ofGates.push(
-          ofState * news * write * (1 - write),
+          ofState * candidate * write * (1 - write),
           ofState * before * keep * (1 - keep),
           slope * shown * show * (1 - show),
-          ofState * write * (1 - news ** 2),
+          ofState * write * (1 - candidate ** 2),
         );
       });
       ofHidden = this.gates.backward(input, ofGates);
@@ -63,8 +63,15 @@ export class Lstm {
       const cells = hidden.map((_, at): Cell => {
         const gate = (which: number): number => sums[4 * at + which] ?? 0;
         const [write, keep, show] = [sigmoid(gate(0)), sigmoid(gate(1) + 1), sigmoid(gate(2))];
-        const [news, before] = [Math.tanh(gate(3)), steps.at(-1)?.cells[at]?.state ?? 0];
-        return { write, keep, show, news, before, state: keep * before + write * news };
+        const [candidate, before] = [Math.tanh(gate(3)), steps.at(-1)?.cells[at]?.state ?? 0];
+        return {
+          write,
+          keep,
+          show,
+          news: candidate,
+          before,
+          state: keep * before + write * candidate,
+        };
       });
       hidden = cells.map(({ show, state }) => show * Math.tanh(state));
       steps.push({ input, cells });
@@ -77,14 +84,14 @@ export class Lstm {
 export function trainLstm(traces: readonly (readonly number[])[], batches: number): Lstm {
   const chance = seededStream(18);
   const model = new Lstm(chance);
-  const usable = traces.filter(({ length }) => length > WINDOW + HORIZON);
+  const usable = traces.filter(({ length }) => length > WINDOW + HORIZON_SAMPLES);
   for (let batch = 0; batch < batches && usable.length > 0; batch += 1) {
     for (let example = 0; example < BATCH; example += 1) {
       const trace = usable[chance.below(usable.length)] ?? [];
-      const now = WINDOW + chance.below(trace.length - WINDOW - HORIZON + 1);
+      const now = WINDOW + chance.below(trace.length - WINDOW - HORIZON_SAMPLES + 1);
       model.backward(
         trace.slice(now - WINDOW, now),
-        sum(trace.slice(now, now + HORIZON)) / HORIZON,
+        sum(trace.slice(now, now + HORIZON_SAMPLES)) / HORIZON_SAMPLES,
       );
     }
     for (const layer of [model.gates, model.head]) layer.learn(RATE * (1 - batch / batches));

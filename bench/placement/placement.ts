@@ -16,7 +16,7 @@ import { assert } from '../../src/util/assert.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
 import { dqnCost } from './dqn.ts';
 import { type Reassignment, readReassignments } from './reassignment.ts';
@@ -41,36 +41,38 @@ async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<Be
     instances: data === undefined ? '' : join(data, 'reassignment'),
     seconds: quick ? '0.2' : '10',
   };
-  const { instances, seconds } = chosen(defaults, settings);
+  const { instances, seconds } = resolveSettings(defaults, settings);
   const results: BenchResult[] = [];
   if (instances === '') onProgress('no DWCP_DATA and no --set instances=FOLDER: no instances');
   for (const each of instances === '' ? [] : readReassignments(instances)) {
     onProgress(`${each.name}: ${each.problem.vms.length} VMs, ${each.problem.hosts.length} hosts`);
-    results.push(await solved(each, Number(seconds), quick ? 1 : 3));
+    results.push(await measureInstance(each, Number(seconds), quick ? 1 : 3));
   }
   results.push(...(quick ? largeGroup(50, 500, 1) : largeGroup(1_000, 10_000, 3)));
   return benchDocument('placement', results);
 }
 
-async function solved(
+async function measureInstance(
   { name, problem, initialCost, lowerBound }: Reassignment,
   seconds: number,
   repetitions: number,
 ): Promise<BenchResult> {
   const begun = new Evaluator(problem);
-  assert(begun.broken === 0, 'an instance begins legal');
+  assert(begun.violationCount === 0, 'an instance begins legal');
   assert(initialCost === null || begun.cost === initialCost, 'its cost is as published');
-  const costs = Array.from({ length: repetitions }, (_, at) => searched(problem, at + 1, seconds));
+  const costs = Array.from({ length: repetitions }, (_, at) =>
+    localSearchCost(problem, at + 1, seconds),
+  );
   const peers = [
     pairwise(
       'first-fit',
       costs,
-      costs.map(() => fitted(problem, 'first')),
+      costs.map(() => greedyFitCost(problem, 'first')),
     ),
     pairwise(
       'best-fit',
       costs,
-      costs.map(() => fitted(problem, 'best')),
+      costs.map(() => greedyFitCost(problem, 'best')),
     ),
     pairwise(
       'DQN',
@@ -105,17 +107,17 @@ async function solved(
   };
 }
 
-function searched(problem: Problem, seed: number, seconds: number): number {
+function localSearchCost(problem: Problem, seed: number, seconds: number): number {
   const evaluator = new Evaluator(problem);
   const search = new Search(evaluator, seededStream(seed));
   const endMs = performance.now() + seconds * 1000;
   while (performance.now() < endMs) search.run(STEPS);
-  assert(evaluator.broken === 0, 'a search keeps to the rules');
+  assert(evaluator.violationCount === 0, 'a search keeps to the rules');
   return evaluator.cost;
 }
 
 /** Moves each VM once, largest first: to the first host that costs less, or to the cheapest host. */
-function fitted(problem: Problem, which: 'first' | 'best'): number {
+function greedyFitCost(problem: Problem, which: 'first' | 'best'): number {
   const evaluator = new Evaluator(problem);
   const size = (vm: number): number => problem.vms[vm]?.needs[0] ?? 0;
   for (const vm of [...problem.vms.keys()].sort((a, b) => size(b) - size(a))) {
@@ -125,7 +127,8 @@ function fitted(problem: Problem, which: 'first' | 'best'): number {
       if (which === 'first' && best !== here) break;
       if (host === here || !evaluator.mayFit(vm, host)) continue;
       evaluator.move(vm, host);
-      if (evaluator.broken === 0 && evaluator.cost < least) [best, least] = [host, evaluator.cost];
+      if (evaluator.violationCount === 0 && evaluator.cost < least)
+        [best, least] = [host, evaluator.cost];
       evaluator.move(vm, here);
     }
     evaluator.move(vm, best);
@@ -164,7 +167,7 @@ function largeGroup(
       reserve: true,
     };
   });
-  const cluster: Cluster = { hosts, silent: [], rules };
+  const cluster: Cluster = { hosts, unresponsiveHosts: [], rules };
   const size = `${hostCount} hosts, ${vmCount} VMs`;
   return (['evacuate', 'rebalance'] as const).map((type) => {
     const subject = type === 'evacuate' ? (hosts[0]?.name ?? '') : '';

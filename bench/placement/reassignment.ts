@@ -4,7 +4,11 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Balance, Problem, Tie } from '../../src/protocols/placement/problem.ts';
+import type {
+  AffinityConstraint,
+  Balance,
+  Problem,
+} from '../../src/protocols/placement/problem.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 export interface Reassignment {
@@ -15,14 +19,14 @@ export interface Reassignment {
   readonly lowerBound: number | null;
 }
 
-export function readReassignments(folder: string): readonly Reassignment[] {
-  const files = readdirSync(folder);
+export function readReassignments(directory: string): readonly Reassignment[] {
+  const files = readdirSync(directory);
   const names = files.flatMap((file) => /^model_(\w+)\.txt$/.exec(file)?.[1] ?? []).sort();
   return names.map((name) => {
     const figure = (file: string): number | null =>
-      files.includes(file) ? (numbersIn(join(folder, file))[0] ?? null) : null;
-    const model = numbersIn(join(folder, `model_${name}.txt`));
-    const assignment = numbersIn(join(folder, `assignment_${name}.txt`));
+      files.includes(file) ? (parseNumbers(join(directory, file))[0] ?? null) : null;
+    const model = parseNumbers(join(directory, `model_${name}.txt`));
+    const assignment = parseNumbers(join(directory, `assignment_${name}.txt`));
     return {
       name,
       problem: parseReassignment(model, assignment),
@@ -45,7 +49,7 @@ export function parseReassignment(
   const machines = reader.list((count) => {
     const [neighbourhood, location] = [reader.next(), reader.next()];
     const [capacity, safety] = [reader.take(resources.length), reader.take(resources.length)];
-    return { neighbourhood, location, capacity, safety, moveCosts: reader.take(count) };
+    return { neighbourhood, location, capacity, safety, migrationCosts: reader.take(count) };
   });
   const services = reader.list(() => {
     const least = reader.next();
@@ -69,11 +73,13 @@ export function parseReassignment(
     vms: processes.map((process, index) => {
       return { ...process, host: assignment[index] ?? 0, allowed: null };
     }),
-    ties: services.flatMap((service, index) => tiesOf(service, index, members, machines)),
-    moveCosts: {
+    affinities: services.flatMap((service, index) =>
+      affinitiesOf(service, index, members, machines),
+    ),
+    migrationCosts: {
       perVm,
       perService,
-      between: machines.map(({ moveCosts }) => moveCosts.map((cost) => cost * perHost)),
+      between: machines.map(({ migrationCosts }) => migrationCosts.map((cost) => cost * perHost)),
     },
   };
 }
@@ -87,23 +93,23 @@ interface Machine {
  * A service's constraints: at most one process per machine, a minimum number of locations, and its
  * dependencies in the same neighbourhood.
  */
-function tiesOf(
+function affinitiesOf(
   { least, needs }: { readonly least: number; readonly needs: readonly number[] },
   service: number,
   membersOf: readonly (readonly number[])[],
   machines: readonly Machine[],
-): readonly Tie[] {
+): readonly AffinityConstraint[] {
   const members = membersOf[service] ?? [];
   const neighbourhoods = Int32Array.from(machines, ({ neighbourhood }) => neighbourhood);
   const locations = Int32Array.from(machines, ({ location }) => location);
-  const ties = needs.map((needed): Tie => {
+  const affinities = needs.map((needed): AffinityConstraint => {
     return { type: 'near', members, others: membersOf[needed] ?? [], zones: neighbourhoods };
   });
   if (members.length > 1) {
-    ties.push({ type: 'apart', most: 1, members, zones: Int32Array.from(machines.keys()) });
+    affinities.push({ type: 'apart', most: 1, members, zones: Int32Array.from(machines.keys()) });
   }
-  if (least > 1) ties.push({ type: 'spread', least, members, zones: locations });
-  return ties;
+  if (least > 1) affinities.push({ type: 'spread', least, members, zones: locations });
+  return affinities;
 }
 
 class NumberReader {
@@ -135,6 +141,6 @@ class NumberReader {
   }
 }
 
-function numbersIn(path: string): readonly number[] {
+function parseNumbers(path: string): readonly number[] {
   return readFileSync(path, 'utf8').trim().split(/\s+/).map(Number);
 }

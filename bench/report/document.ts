@@ -24,13 +24,13 @@ export interface Section {
 const text = z.string();
 /** JSON writes null for a figure that is not finite. */
 const figure = z.union([z.number(), z.null().transform(() => Number.NaN)]);
-const sampled = z.object({ samples: z.array(figure), median: figure });
+const samplesSchema = z.object({ samples: z.array(figure), median: figure });
 const result = z.object({
   case: text,
   unit: text,
   higherIsBetter: z.boolean(),
-  ours: sampled.extend({ min: figure, max: figure }),
-  peers: z.array(sampled.extend({ name: text, ratio: sampled })),
+  ours: samplesSchema.extend({ min: figure, max: figure }),
+  peers: z.array(samplesSchema.extend({ name: text, ratio: samplesSchema })),
   targets: z.array(z.object({ what: text, target: figure, measured: figure, met: z.boolean() })),
   floor: z.object({ name: text, value: figure }).nullable(),
 });
@@ -49,7 +49,7 @@ const report = z.object({
   quick: z.boolean(),
   sections: z.array(section),
 });
-const printed = z.union([
+const outputSchema = z.union([
   z.object({ results }),
   z.object({ error: z.object({ code: text, message: text, hint: text.nullable() }) }),
 ]);
@@ -67,7 +67,7 @@ export function parseReport(json: string, where: string): Report {
 
 /** Reads what `dwcp bench NAME --json` printed; null when that is neither results nor an error. */
 export function parseOutput(json: string): Pick<Section, 'results' | 'error'> | null {
-  const { data } = printed.safeParse(valueIn(json));
+  const { data } = outputSchema.safeParse(valueIn(json));
   if (data === undefined) return null;
   if ('results' in data) return { results: data.results, error: null };
   const { code, message, hint } = data.error;

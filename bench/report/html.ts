@@ -4,14 +4,14 @@ import type { Comparison } from './comparison.ts';
 import type { Report, Section } from './document.ts';
 import { PUBLISHED } from './published.ts';
 import {
-  circumstances,
+  type Annotation,
+  annotations,
+  describeEnvironment,
+  formatCompact,
   measured,
   OVERVIEW,
   overview,
   publishedLine,
-  type Remark,
-  remarks,
-  short,
 } from './wording.ts';
 
 const STYLE = `
@@ -53,7 +53,7 @@ export function reportHtml(report: Report, comparison: Comparison | null): strin
 <title>dwcp benchmarks</title>
 <style>${[{ source: STYLE }]}</style>
 <h1>dwcp benchmarks</h1>
-${circumstances(report, comparison).map((line) => html`<p>${line}</p>`)}
+${describeEnvironment(report, comparison).map((line) => html`<p>${line}</p>`)}
 <table><tr>${OVERVIEW.map((title) => html`<th>${title}</th>`)}</tr>${rows}</table>
 ${report.sections.map((each) => section(each, comparison))}
 </html>
@@ -69,15 +69,16 @@ function section({ group, bench, results, error }: Section, comparison: Comparis
     (result) => html`<article>
 <h3>${result.case} <small>${result.higherIsBetter ? 'more' : 'less'} is better</small></h3>
 <div class="plot">${plot(result)}</div>
-${remarks(bench, result, comparison).map(remark)}
+${annotations(bench, result, comparison).map(renderAnnotation)}
 </article>`,
   );
-  const body = error === null ? cases : [remark({ word: 'FAILED', tone: 'bad', text: error })];
+  const body =
+    error === null ? cases : [renderAnnotation({ label: 'FAILED', tone: 'bad', text: error })];
   return html`<h2 id="${bench}">${group} <small>dwcp bench ${bench}</small></h2>${published}${body}`;
 }
 
-function remark({ word, tone, text }: Remark): Markup {
-  return html`<p><b class="${tone}">${word}</b> ${text}</p>`;
+function renderAnnotation({ label, tone, text }: Annotation): Markup {
+  return html`<p><b class="${tone}">${label}</b> ${text}</p>`;
 }
 
 /** The bars of one case share a scale that begins at zero. */
@@ -93,12 +94,18 @@ function plot(result: BenchResult): readonly Markup[] {
     },
   ];
   for (const { name, median, samples, ratio } of peers) {
-    const label = `${short(median)}, ours/theirs ${short(ratio.median)}`;
+    const label = `${formatCompact(median)}, ours/theirs ${formatCompact(ratio.median)}`;
     bars.push({ kind: 'peer', name, median, samples, label });
   }
   if (floor !== null) {
     const { name, value: median } = floor;
-    bars.push({ kind: 'floor', name: `floor: ${name}`, median, samples: [], label: short(median) });
+    bars.push({
+      kind: 'floor',
+      name: `floor: ${name}`,
+      median,
+      samples: [],
+      label: formatCompact(median),
+    });
   }
   const most = Math.max(...bars.flatMap(({ median, samples }) => [median, ...samples])) || 1;
   const percent = (value: number): string => `${Math.max(0, (100 * value) / most).toFixed(1)}%`;

@@ -11,14 +11,14 @@ const PREFIXES = [
 ] as const;
 
 /** A line below a case. `word` states the verdict, so that it does not depend on colour alone. */
-export interface Remark {
-  readonly word: string;
+export interface Annotation {
+  readonly label: string;
   readonly text: string;
   readonly tone: 'good' | 'bad' | 'quiet';
 }
 
 /** Formats a number with three significant digits, such as `5.31G`. */
-export function short(value: number): string {
+export function formatCompact(value: number): string {
   const fitting = PREFIXES.find(([size]) => Math.abs(value) >= Math.max(size, 1e4));
   const [size, prefix] = fitting ?? [1, ''];
   return `${Number((value / size).toPrecision(3))}${prefix}`;
@@ -26,28 +26,31 @@ export function short(value: number): string {
 
 export function measured({ ours, unit }: BenchResult): string {
   const { median, min, max, samples } = ours;
-  const spread = `${short(min)} to ${short(max)}, ${samples.length} runs`;
-  return `${short(median)} ${unit} (${samples.length === 1 ? '1 run' : spread})`;
+  const spread = `${formatCompact(min)} to ${formatCompact(max)}, ${samples.length} runs`;
+  return `${formatCompact(median)} ${unit} (${samples.length === 1 ? '1 run' : spread})`;
 }
 
-export function remarks(
+export function annotations(
   bench: string,
   result: BenchResult,
   comparison: Comparison | null,
-): readonly Remark[] {
+): readonly Annotation[] {
   const targets = result.targets.map(ofTarget);
   const change = comparison?.changes.find(
     (each) => each.bench === bench && each.case === result.case && each.unit === result.unit,
   );
   if (change === undefined || change.verdict === 'same') return targets;
   const tone = ({ worse: 'bad', better: 'good', unclear: 'quiet' } as const)[change.verdict];
-  const word = tone === 'bad' ? 'WORSE' : change.verdict;
-  return [...targets, { word, tone, text: `${short(change.before)} ${change.unit} before` }];
+  const label = tone === 'bad' ? 'WORSE' : change.verdict;
+  return [
+    ...targets,
+    { label, tone, text: `${formatCompact(change.before)} ${change.unit} before` },
+  ];
 }
 
-function ofTarget({ what, target, measured, met }: Target): Remark {
-  const text = `${what}: ${short(measured)}, target ${short(target)}`;
-  return met ? { word: 'met', tone: 'good', text } : { word: 'MISSED', tone: 'bad', text };
+function ofTarget({ what, target, measured, met }: Target): Annotation {
+  const text = `${what}: ${formatCompact(measured)}, target ${formatCompact(target)}`;
+  return met ? { label: 'met', tone: 'good', text } : { label: 'MISSED', tone: 'bad', text };
 }
 
 export function publishedLine({ product, figure }: PublishedFigure): string {
@@ -74,14 +77,17 @@ export function overview({ sections }: Report): readonly (readonly string[])[] {
   });
 }
 
-export function circumstances(report: Report, comparison: Comparison | null): readonly string[] {
+export function describeEnvironment(
+  report: Report,
+  comparison: Comparison | null,
+): readonly string[] {
   const { cpu, cores, kernel } = report.machine;
   const lines = [`Commit ${report.commit} on ${cores} cores of ${cpu}, Linux ${kernel}.`];
   if (report.quick)
     lines.push('Quick sizes show that each benchmark runs. Targets are set for the full sizes.');
   if (comparison === null) return lines;
   const counts = ['worse', 'better', 'unclear', 'same'].map(
-    (word) => `${comparison.changes.filter(({ verdict }) => verdict === word).length} ${word}`,
+    (label) => `${comparison.changes.filter(({ verdict }) => verdict === label).length} ${label}`,
   );
   lines.push(`Cases beside commit ${comparison.commit}: ${counts.join(', ')}.`);
   if (!comparison.isAlike) lines.push('The older report had another machine or other sizes.');

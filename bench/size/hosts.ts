@@ -19,7 +19,7 @@ import { atMost } from '../statistics.ts';
 import type { LoopReport } from './watched-agent.ts';
 
 /** Each figure is that of the agent for which it is higher. */
-export interface Strain extends LoopReport {
+export interface AgentLoad extends LoopReport {
   /** Private memory and page tables. The VM's own memory, which an agent maps, does not count. */
   readonly agentBytes: number;
   readonly lockMs: number;
@@ -65,7 +65,7 @@ export class Hosts {
   }
 
   /** Starts to measure. The function that it returns ends that. */
-  async watch(): Promise<() => Promise<Strain>> {
+  async watch(): Promise<() => Promise<AgentLoad>> {
     const [term, lockMs] = [await this.#term(), await this.#lockMs()];
     const sockets = NODES.map((node) => connect(socketOf(this.cluster.directory, node)));
     await Promise.all(sockets.map((socket) => once(socket, 'readable')));
@@ -117,9 +117,9 @@ function ownBytes(pid: number): number {
 }
 
 /** Adds what holds for every case: in no run does an agent stall, or a leader change. */
-export function withStrain(
+export function withAgentLoad(
   result: BenchResult,
-  strains: readonly Strain[],
+  strains: readonly AgentLoad[],
   ...more: readonly Target[]
 ): BenchResult {
   const turnsMs = strains.map(({ longestTurnMs }) => longestTurnMs);

@@ -2,9 +2,9 @@
 import { formatBytes } from '../../src/util/units.ts';
 import type { BenchResult, PeerResult } from '../document.ts';
 import { formatFigure, sideResult } from '../harness.ts';
-import type { VmMove } from '../migration/qemu-run.ts';
+import type { VmMigration } from '../migration/qemu-run.ts';
 import { atMost, median, pairwise } from '../statistics.ts';
-import { withStrain } from './hosts.ts';
+import { withAgentLoad } from './hosts.ts';
 import {
   type Extent,
   GIB,
@@ -13,7 +13,7 @@ import {
   migrateByAgents,
   migrateByQemu,
   type SizeLab,
-  type StrainedMove,
+  type StrainedMigration,
 } from './sparse-vm.ts';
 
 const QEMU = "QEMU's one stream, private RAM, neither encrypted nor verified";
@@ -26,9 +26,9 @@ const SERIAL_S_PER_GB_MAX = 0.08;
 
 interface RamRuns {
   readonly ram: Extent;
-  readonly direct: StrainedMove[];
-  readonly stream: StrainedMove[];
-  readonly qemu: VmMove[];
+  readonly direct: StrainedMigration[];
+  readonly stream: StrainedMigration[];
+  readonly qemu: VmMigration[];
 }
 
 const DATA_PATHS = ['direct', 'stream'] as const;
@@ -41,11 +41,15 @@ function nameOf({ sizeBytes, usedBytes }: Extent): string {
   return `${formatBytes(sizeBytes)}, ${formatBytes(usedBytes)} used`;
 }
 
-function report<Move extends VmMove>({ onProgress }: SizeLab, what: string, move: Move): Move {
+function report<Move extends VmMigration>(
+  { onProgress }: SizeLab,
+  what: string,
+  migration: Move,
+): Move {
   onProgress(
-    `${what}: ${formatFigure(move.wholeMs / 1000)} s, downtime ${Math.round(move.downtimeMs)} ms`,
+    `${what}: ${formatFigure(migration.wholeMs / 1000)} s, downtime ${Math.round(migration.downtimeMs)} ms`,
   );
-  return move;
+  return migration;
 }
 
 /** Resolves with the runs at a tenth and at the full size, which take turns. */
@@ -57,8 +61,8 @@ async function runRam(lab: SizeLab, full: Extent): Promise<readonly [RamRuns, Ra
     for (const runs of all) {
       const { ram } = runs;
       for (const path of DATA_PATHS) {
-        const move = await migrateByAgents(lab, { ram }, path);
-        runs[path].push(report(lab, `RAM of ${nameOf(ram)}, ${path}`, move));
+        const migration = await migrateByAgents(lab, { ram }, path);
+        runs[path].push(report(lab, `RAM of ${nameOf(ram)}, ${path}`, migration));
       }
       runs.qemu.push(report(lab, `RAM of ${nameOf(ram)}, QEMU`, await migrateByQemu(lab, ram)));
     }
@@ -66,30 +70,48 @@ async function runRam(lab: SizeLab, full: Extent): Promise<readonly [RamRuns, Ra
   return all;
 }
 
-function beside(
+function comparisonResult(
   name: string,
   unit: string,
-  ours: readonly VmMove[],
-  qemu: readonly VmMove[],
-  figure: (move: VmMove) => number,
+  ours: readonly VmMigration[],
+  qemu: readonly VmMigration[],
+  figure: (migration: VmMigration) => number,
 ): BenchResult {
   const samples = ours.map(figure);
   return sideResult(name, unit, false, samples, [pairwise(QEMU, samples, qemu.map(figure))]);
 }
 
-const strainsOf = (moves: readonly StrainedMove[]) => moves.map(({ strain }) => strain);
+const strainsOf = (migrations: readonly StrainedMigration[]) =>
+  migrations.map(({ strain }) => strain);
 
 export async function measureSparseRam(lab: SizeLab, full: Extent): Promise<BenchResult[]> {
   return (await runRam(lab, full)).flatMap(({ ram, qemu, ...paths }) =>
     DATA_PATHS.map((path) => {
-      const moves = paths[path];
+      const migrations = paths[path];
       const name = `sparse-ram: ${nameOf(ram)}, ${path}: downtime`;
-      const downtime = beside(name, 'ms', moves, qemu, (move) => move.downtimeMs);
+      const downtime = comparisonResult(
+        name,
+        'ms',
+        migrations,
+        qemu,
+        (migration) => migration.downtimeMs,
+      );
       const limitMs = Math.max(DOWNTIME_MS_MAX, downtime.peers[0]?.median ?? 0);
-      const agentBytes = Math.max(...moves.map(({ strain }) => strain.agentBytes));
-      return withStrain(
-        { ...downtime, details: [beside('total time', 'ms', moves, qemu, (move) => move.wholeMs)] },
-        strainsOf(moves),
+      const agentBytes = Math.max(...migrations.map(({ strain }) => strain.agentBytes));
+      return withAgentLoad(
+        {
+          ...downtime,
+          details: [
+            comparisonResult(
+              'total time',
+              'ms',
+              migrations,
+              qemu,
+              (migration) => migration.wholeMs,
+            ),
+          ],
+        },
+        strainsOf(migrations),
         atMost('downtime, ms', limitMs, downtime.ours.median),
         atMost("an agent's memory, MiB", AGENT_MIB_MAX, agentBytes / MIB),
       );
@@ -103,21 +125,30 @@ export async function measureFullRam(lab: SizeLab, sizeBytes: number): Promise<B
     { ram, qemu, ...paths }: RamRuns,
     path: (typeof DATA_PATHS)[number],
   ): BenchResult => {
-    const [moves, gib] = [paths[path], ram.usedBytes / GIB];
+    const [migrations, gib] = [paths[path], ram.usedBytes / GIB];
     const details = [
-      beside('downtime', 'ms', moves, qemu, (move) => move.downtimeMs),
-      beside('downtime per used GiB', 'ms', moves, qemu, (move) => move.downtimeMs / gib),
+      comparisonResult('downtime', 'ms', migrations, qemu, (migration) => migration.downtimeMs),
+      comparisonResult(
+        'downtime per used GiB',
+        'ms',
+        migrations,
+        qemu,
+        (migration) => migration.downtimeMs / gib,
+      ),
     ];
     const name = `full-ram: ${nameOf(ram)}, ${path}: time per GiB`;
-    return { ...beside(name, 'ms', moves, qemu, (move) => move.wholeMs / gib), details };
+    return {
+      ...comparisonResult(name, 'ms', migrations, qemu, (migration) => migration.wholeMs / gib),
+      details,
+    };
   };
   const results = DATA_PATHS.flatMap((path) => {
     const [small, large] = [perGiB(tenth, path), perGiB(full, path)];
     const { ratio } = pairwise('a tenth', large.ours.samples, small.ours.samples);
     const target = atMost('time per GiB over that at a tenth', PER_GIB_RATIO_MAX, ratio.median);
     return [
-      withStrain(small, strainsOf(tenth[path])),
-      withStrain(large, strainsOf(full[path]), target),
+      withAgentLoad(small, strainsOf(tenth[path])),
+      withAgentLoad(large, strainsOf(full[path]), target),
     ];
   });
   return [...results, serialWork(full)];
@@ -151,29 +182,29 @@ export async function measureDisk(
   wanted: Extent,
   smallBytes: number,
 ): Promise<BenchResult[]> {
-  const largest = largestDiskBytes(lab.folder, wanted.sizeBytes);
+  const largest = largestDiskBytes(lab.directory, wanted.sizeBytes);
   const disks = [smallBytes, tenthOf(largest), largest].map((sizeBytes) => ({
     disk: { sizeBytes, usedBytes: wanted.usedBytes },
-    moves: [] as StrainedMove[],
+    moves: [] as StrainedMigration[],
   }));
   const ram = { sizeBytes: 32 * MIB, usedBytes: 0 };
   for (let run = 0; run < lab.runs; run += 1) {
-    for (const { disk, moves } of disks) {
-      const move = await migrateByAgents(lab, { ram, disk }, 'direct');
-      moves.push(report(lab, `disk of ${nameOf(disk)}`, move));
+    for (const { disk, moves: migrations } of disks) {
+      const migration = await migrateByAgents(lab, { ram, disk }, 'direct');
+      migrations.push(report(lab, `disk of ${nameOf(disk)}`, migration));
     }
   }
-  return disks.slice(1).map(({ disk, moves }) => {
-    const overSmall = (figure: (move: StrainedMove) => number): PeerResult =>
+  return disks.slice(1).map(({ disk, moves: migrations }) => {
+    const overSmall = (figure: (migration: StrainedMigration) => number): PeerResult =>
       pairwise(
         `dwcp with a disk of ${formatBytes(smallBytes)}`,
-        moves.map(figure),
+        migrations.map(figure),
         disks[0]?.moves.map(figure) ?? [],
       );
-    const time = overSmall((move) => move.wholeMs);
-    const memory = overSmall((move) => move.strain.agentBytes);
-    const timesMs = moves.map((move) => move.wholeMs);
-    return withStrain(
+    const time = overSmall((migration) => migration.wholeMs);
+    const memory = overSmall((migration) => migration.strain.agentBytes);
+    const timesMs = migrations.map((migration) => migration.wholeMs);
+    return withAgentLoad(
       {
         ...sideResult(`disk: ${nameOf(disk)}: total time`, 'ms', false, timesMs, [time]),
         details: [
@@ -181,11 +212,11 @@ export async function measureDisk(
             'downtime',
             'ms',
             false,
-            moves.map((move) => move.downtimeMs),
+            migrations.map((migration) => migration.downtimeMs),
           ),
         ],
       },
-      strainsOf(moves),
+      strainsOf(migrations),
       atMost("time over the small disk's", DISK_RATIO_MAX, time.ratio.median),
       atMost("memory over the small disk's", DISK_RATIO_MAX, memory.ratio.median),
     );

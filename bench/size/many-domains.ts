@@ -8,7 +8,7 @@ import { assert } from '../../src/util/assert.ts';
 import type { BenchResult } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { atMost, median } from '../statistics.ts';
-import { Hosts, type Strain, withStrain } from './hosts.ts';
+import { type AgentLoad, Hosts, withAgentLoad } from './hosts.ts';
 import type { SizeLab } from './sparse-vm.ts';
 
 const XML_BYTES = 8 * 1024;
@@ -20,7 +20,7 @@ interface Visit {
   readonly restoreMs: number;
   readonly backupMs: number;
   readonly listingsMs: readonly number[];
-  readonly strain: Strain;
+  readonly strain: AgentLoad;
 }
 
 export async function measureDomains(lab: SizeLab, count: number): Promise<BenchResult> {
@@ -54,7 +54,7 @@ export async function measureDomains(lab: SizeLab, count: number): Promise<Bench
       visits.map(({ backupMs }) => backupMs),
     ),
   ];
-  return withStrain(
+  return withAgentLoad(
     { ...sideResult(`domains: ${count} of 8 KiB: a listing`, 'ms', false, listingsMs), details },
     visits.map(({ strain }) => strain),
     atMost('slowest listing, ms', LISTING_MS_MAX, Math.max(...listingsMs)),

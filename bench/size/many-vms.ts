@@ -8,7 +8,7 @@ import { cpuSecondsOf } from '../fleet/agents.ts';
 import { sideResult } from '../harness.ts';
 import { atMost, median } from '../statistics.ts';
 import { until } from '../until.ts';
-import { Hosts, withStrain } from './hosts.ts';
+import { Hosts, withAgentLoad } from './hosts.ts';
 import { GIB, type SizeLab } from './sparse-vm.ts';
 
 const HLT = 0xf4;
@@ -39,7 +39,7 @@ export function measureManyVms(
     return [
       empty,
       crowded,
-      withStrain(drained, strains, atMost('VMs left', 0, count - arrived.length)),
+      withAgentLoad(drained, strains, atMost('VMs left', 0, count - arrived.length)),
     ];
   });
 }

@@ -7,7 +7,7 @@ import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument } from '../harness.ts';
-import { chosen } from '../settings.ts';
+import { resolveSettings } from '../settings.ts';
 import { measureDisk, measureFullRam, measureSparseRam } from './large-vms.ts';
 import { measureDomains } from './many-domains.ts';
 import { measureManyVms } from './many-vms.ts';
@@ -47,7 +47,10 @@ export const sizeBench: Bench = {
   describe: 'VMs with 256 GiB of RAM or 16 TiB of disk, 100 VMs on a host, and 5,000 domains',
   takesSettings: true,
   async run({ quick, settings, onProgress }) {
-    const plan = chosen({ cases: [...CASES.keys()].join(), runs: quick ? '1' : '3' }, settings);
+    const plan = resolveSettings(
+      { cases: [...CASES.keys()].join(), runs: quick ? '1' : '3' },
+      settings,
+    );
     const cases = plan.cases.split(',').map(caseOf);
     const runs = Number(plan.runs);
     if (!Number.isInteger(runs) || runs < 1) {
@@ -58,10 +61,10 @@ export const sizeBench: Bench = {
       );
     }
     const qemu = await demoQemu();
-    const folder = mkdtempSync(join(tmpdir(), 'dwcp-size-'));
-    const lab = { qemu, folder, runs, onProgress };
+    const directory = mkdtempSync(join(tmpdir(), 'dwcp-size-'));
+    const lab = { qemu, directory, runs, onProgress };
     const results = await cleanedUp(
-      () => rmSync(folder, { recursive: true, force: true }),
+      () => rmSync(directory, { recursive: true, force: true }),
       () => inTurn(cases, (measure) => measure(lab, quick ? QUICK : FULL)),
     );
     return benchDocument('size', results);

@@ -11,22 +11,22 @@ import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
-import { undisturbed, withWarmMemory } from '../headline/warm-memory.ts';
+import { withPoolGrowthPaused, withWarmMemory } from '../headline/warm-memory.ts';
+import { tickObserver } from '../migration/guest-observer.ts';
 import { ONE_STREAM } from '../migration/qemu-alone.ts';
 import {
   DOWNTIME_LIMIT_MS,
-  moveByAgents,
-  moveByQemu,
-  type VmMove,
+  migrateWithAgents,
+  migrateWithQemu,
+  type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import { qemusOf, serialFolderOf, withOneSerialFile } from '../migration/qemu-vm.ts';
-import { tickWitness } from '../migration/witness.ts';
-import { Hosts, type Strain } from './hosts.ts';
+import { qemusOf, serialDirectoryOf, withOneSerialFile } from '../migration/qemu-vm.ts';
+import { type AgentLoad, Hosts } from './hosts.ts';
 
 export interface SizeLab {
   readonly qemu: QemuBinary;
-  readonly folder: string;
+  readonly directory: string;
   readonly runs: number;
   readonly onProgress: (line: string) => void;
 }
@@ -41,7 +41,7 @@ export interface SparseVm {
   readonly disk?: Extent;
 }
 
-export type StrainedMove = VmMove & { readonly strain: Strain };
+export type StrainedMigration = VmMigration & { readonly strain: AgentLoad };
 
 export const MIB: number = 2 ** 20;
 export const GIB: number = 2 ** 30;
@@ -54,13 +54,13 @@ export function migrateByAgents(
   lab: SizeLab,
   vm: SparseVm,
   dataPath: MemoryPath['dataPath'],
-): Promise<StrainedMove> {
+): Promise<StrainedMigration> {
   return Hosts.run(lab.qemu, async (hosts) => {
     const image = join(hosts.cluster.directory, 'disk.raw');
     if (vm.disk !== undefined) createDisk(image, vm.disk);
     const disk = vm.disk === undefined ? [] : ['-drive', `file=${image},format=raw,if=virtio`];
-    let endWatch: (() => Promise<Strain>) | undefined;
-    let strain: Strain | undefined;
+    let endWatch: (() => Promise<AgentLoad>) | undefined;
+    let strain: AgentLoad | undefined;
     const run = await runOf(lab, vm.ram, disk, {
       before: async () => {
         endWatch = await hosts.watch();
@@ -69,18 +69,18 @@ export function migrateByAgents(
         strain = await endWatch?.();
       },
     });
-    const move = await moveByAgents(run, hosts.cluster, {
+    const migration = await migrateWithAgents(run, hosts.cluster, {
       dataPath,
       ...(vm.disk && { disks: 'copy' }),
     });
     assert(strain !== undefined, 'the agents were watched');
-    return { ...move, strain };
+    return { ...migration, strain };
   });
 }
 
 /** With private RAM, because QEMU would allocate all of a shared file. */
-export async function migrateByQemu(lab: SizeLab, ram: Extent): Promise<VmMove> {
-  return await moveByQemu(await runOf(lab, ram, []), ONE_STREAM);
+export async function migrateByQemu(lab: SizeLab, ram: Extent): Promise<VmMigration> {
+  return await migrateWithQemu(await runOf(lab, ram, []), ONE_STREAM);
 }
 
 interface Hooks {
@@ -89,12 +89,12 @@ interface Hooks {
 }
 
 async function runOf(
-  { qemu, folder }: SizeLab,
+  { qemu, directory }: SizeLab,
   ram: Extent,
   more: readonly string[],
   hooks?: Hooks,
 ): Promise<VmRun> {
-  const firmware = join(folder, 'counter.bin');
+  const firmware = join(directory, 'counter.bin');
   await runScript('guests/counter.mjs', firmware, 'counter', 'SLEEPS=1');
   const size = `${ram.sizeBytes / MIB}M`;
   const args = withOneSerialFile([
@@ -108,15 +108,15 @@ async function runOf(
   return {
     vm: { qemu, args, statePath: '', memoryBytes: ram.sizeBytes, isSparse: true },
     hosts: { addressB: '127.0.0.1', enterB: [] },
-    folder,
+    directory,
     name,
     maxDowntimeMs: DOWNTIME_LIMIT_MS,
-    witness: () => {
-      const ticks = tickWitness(serialFolderOf(folder, name));
+    createObserver: () => {
+      const ticks = tickObserver(serialDirectoryOf(directory, name));
       let cool = (): void => {};
-      return undisturbed({
+      return withPoolGrowthPaused({
         before: async () => {
-          fillRam(qemusOf(folder, name)[0] ?? 0, ram);
+          fillRam(qemusOf(directory, name)[0] ?? 0, ram);
           cool = await keepWarm(ram.usedBytes);
           await ticks.before();
           await hooks?.before();
@@ -181,8 +181,8 @@ function fill(fd: number, start: number, { sizeBytes, usedBytes }: Extent): void
 }
 
 /** The largest file of at most `sizeBytes` that the file system of `folder` allows, in whole GiB. */
-export function largestDiskBytes(folder: string, sizeBytes: number): number {
-  const path = join(folder, 'largest');
+export function largestDiskBytes(directory: string, sizeBytes: number): number {
+  const path = join(directory, 'largest');
   const fd = openSync(path, 'w');
   try {
     for (let bytes = sizeBytes; ; bytes -= GIB) {

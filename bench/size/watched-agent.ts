@@ -11,27 +11,27 @@ export interface LoopReport {
   readonly mainThreadMs: number;
 }
 
-const LOOK_EVERY_MS = 5;
+const POLL_INTERVAL_MS = 5;
 const BIN = new URL('../../../bin/dwcp.js', import.meta.url);
 
 const schedstat = openSync('/proc/thread-self/schedstat', 'r');
 const text = Buffer.alloc(80);
 
-function look(): { readonly cpuMs: number; readonly unqueuedMs: number } {
+function sampleCpuTime(): { readonly cpuMs: number; readonly unqueuedMs: number } {
   const fields = text.toString('latin1', 0, readSync(schedstat, text, 0, text.length, 0));
   const [cpuMs = 0, queuedMs = 0] = fields.split(' ').map((ns) => Number(ns) / 1e6);
   return { cpuMs, unqueuedMs: performance.now() - queuedMs };
 }
 
 createServer((client) => {
-  const first = look();
+  const first = sampleCpuTime();
   let [last, longestTurnMs] = [first, 0];
   const tick = (): void => {
-    const now = look();
+    const now = sampleCpuTime();
     longestTurnMs = Math.max(longestTurnMs, now.unqueuedMs - last.unqueuedMs);
     last = now;
   };
-  const timer = setInterval(tick, LOOK_EVERY_MS);
+  const timer = setInterval(tick, POLL_INTERVAL_MS);
   client.on('error', () => {}).once('close', () => clearInterval(timer));
   client.once('data', () => {
     tick();

@@ -52,10 +52,10 @@ export function realFiles(seed: number, listPath?: string): readonly string[] {
 
 function listed(): string[] {
   const found: string[] = [];
-  const visit = (folder: string): void => {
-    for (const entry of readdirSync(folder, { withFileTypes: true })) {
+  const visit = (directory: string): void => {
+    for (const entry of readdirSync(directory, { withFileTypes: true })) {
       if (found.length >= FILES_LISTED_MAX) return;
-      const path = join(folder, entry.name);
+      const path = join(directory, entry.name);
       if (entry.isDirectory()) visit(path);
       else if (entry.isFile() && isWanted(path)) found.push(path);
     }
@@ -129,18 +129,18 @@ function slice(paths: readonly string[], random: () => number, bytes: number): B
 }
 
 function noise(random: () => number, bytes: number): Buffer {
-  const made = Buffer.alloc(bytes);
-  for (let at = 0; at + 4 <= bytes; at += 4) made.writeUInt32LE(random(), at);
-  return made;
+  const buffer = Buffer.alloc(bytes);
+  for (let at = 0; at + 4 <= bytes; at += 4) buffer.writeUInt32LE(random(), at);
+  return buffer;
 }
 
 /** A series of doubles in which neighbours are close, like sensor readings. */
 function numbers(random: () => number, count: number): Buffer {
-  const made = Buffer.alloc(count * 8);
+  const buffer = Buffer.alloc(count * 8);
   let value = random() / 1000;
   for (let at = 0; at < count; at += 1) {
     value += ((random() % 2001) - 1000) / 100;
-    made.writeDoubleLE(value, at * 8);
+    buffer.writeDoubleLE(value, at * 8);
   }
-  return made;
+  return buffer;
 }

@@ -73,8 +73,8 @@ export function ip(...args: readonly string[]): void {
   try {
     execFileSync('ip', args, { encoding: 'utf8', stdio: ['ignore', 'ignore', 'pipe'] });
   } catch (cause) {
-    const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
-    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `ip ${args.join(' ')}: ${said}`, {
+    const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
+    throw new DwcpError('ERR_DWCP_UNSUPPORTED', `ip ${args.join(' ')}: ${errorText}`, {
       hint: "A guest's network needs root, network namespaces, and: apt-get install -y iproute2",
       cause,
     });

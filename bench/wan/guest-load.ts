@@ -42,7 +42,7 @@ export interface LoadReport {
   readonly fault: string | null;
 }
 
-export type LoadSaid =
+export type LoadMessage =
   | { readonly type: 'filled'; readonly fileBytes: number; readonly valueBytes: number }
   | { readonly type: 'loading' | 'marked' | 'ended' }
   | ({ readonly type: 'report' } & LoadReport)
@@ -55,13 +55,13 @@ const AHEAD = 32;
 const RECORDS = 10_000;
 const OUTSTANDING_MAX = 64;
 const STEP_MS = 5;
-const VALUES_PER_LOOK = 500;
+const VALUES_PER_CHECK = 500;
 
 /**
  * Stores the records first, because the load needs all of them. Files and other values fill the
  * rest.
  */
-async function fill(client: GuestClient, plan: FillPlan): Promise<LoadSaid> {
+async function fill(client: GuestClient, plan: FillPlan): Promise<LoadMessage> {
   const values = new Values(plan.seed, plan.listPath);
   let valueBytes = 0;
   const putSome = async (from: number, count: number, of: (at: number) => [string, Buffer]) => {
@@ -81,7 +81,7 @@ async function fill(client: GuestClient, plan: FillPlan): Promise<LoadSaid> {
   const fileBytes = await fillFiles(client, plan);
   for (let index = 0; ; index += AHEAD) {
     if (await putSome(index, AHEAD, (at) => [`value-${at}`, values.of(at)])) break;
-    if (index % VALUES_PER_LOOK < AHEAD && (await freeBytes(client)) < plan.freeBytesLeft) break;
+    if (index % VALUES_PER_CHECK < AHEAD && (await freeBytes(client)) < plan.freeBytesLeft) break;
   }
   return { type: 'filled', fileBytes, valueBytes };
 }
@@ -96,10 +96,10 @@ async function fillFiles(
     const fd = openSync(path, 'r');
     for (;;) {
       const part = Buffer.alloc(PART_BYTES);
-      const got = readSync(fd, part, 0, PART_BYTES, null);
-      if (got === 0) break;
-      const reply = client.ask('append', `file-${index}`, part.subarray(0, got));
-      sent += got;
+      const bytesRead = readSync(fd, part, 0, PART_BYTES, null);
+      if (bytesRead === 0) break;
+      const reply = client.ask('append', `file-${index}`, part.subarray(0, bytesRead));
+      sent += bytesRead;
       if (client.outstanding >= AHEAD && (await reply).isFull) return sent;
     }
     closeSync(fd);
@@ -179,12 +179,12 @@ class Load {
 
   #settle(reply: Promise<GuestReply>, isRight: (reply: GuestReply) => boolean, what: string): void {
     reply.then(
-      (said) => {
+      (reply) => {
         const nowMs = performance.now();
         this.#longestGapMs = Math.max(this.#longestGapMs, nowMs - this.#lastAtMs);
         this.#lastAtMs = nowMs;
         this.#operations += 1;
-        if (!isRight(said)) this.#fault ??= `${what} was answered wrongly`;
+        if (!isRight(reply)) this.#fault ??= `${what} was answered wrongly`;
       },
       (error: Error) => {
         this.#fault ??= `${what}: ${error.message}`;
@@ -196,7 +196,7 @@ class Load {
 let client: GuestClient | null = null;
 let load: Load | null = null;
 
-async function obey(command: LoadCommand): Promise<LoadSaid> {
+async function executeCommand(command: LoadCommand): Promise<LoadMessage> {
   switch (command.type) {
     case 'fill':
       client ??= await GuestClient.connect(command.at, BOOT_WITHIN_MS);
@@ -224,11 +224,11 @@ async function obey(command: LoadCommand): Promise<LoadSaid> {
 }
 
 process.on('message', (command: LoadCommand) => {
-  obey(command)
-    .catch((error: Error): LoadSaid => ({ type: 'failed', error: error.message }))
-    .then((said) => {
-      process.send?.(said, () => {
-        if (said.type === 'ended' || said.type === 'failed') process.exit();
+  executeCommand(command)
+    .catch((error: Error): LoadMessage => ({ type: 'failed', error: error.message }))
+    .then((reply) => {
+      process.send?.(reply, () => {
+        if (reply.type === 'ended' || reply.type === 'failed') process.exit();
       });
     });
 });

@@ -19,7 +19,7 @@ import {
   withPrivateRam,
 } from '../migration/qemu-vm.ts';
 import { GUEST_ADDRESS, GUEST_MAC, GUEST_PORT, GUEST_TAP } from './guest-lan.ts';
-import type { LoadCommand, LoadPlan, LoadReport, LoadSaid } from './guest-load.ts';
+import type { LoadCommand, LoadMessage, LoadPlan, LoadReport } from './guest-load.ts';
 
 export interface KeyValueVm extends SavedVm {
   readonly load: LoadPlan;
@@ -33,9 +33,9 @@ export interface SavedGuest extends KeyValueVm {
 }
 
 export interface GuestPlan {
-  readonly folder: string;
+  readonly directory: string;
   /** Where the VM is saved. Default: `folder`. */
-  readonly stateFolder?: string;
+  readonly stateDirectory?: string;
   /** Distinguishes the saved VMs in one directory. */
   readonly name: string;
   readonly memoryBytes: number;
@@ -57,12 +57,19 @@ const ANSWER_WITHIN_MS = 600_000;
 
 /** The VM and its load, with the paths at which {@link saveGuest} leaves their state. */
 export async function keyValueVm(plan: GuestPlan): Promise<KeyValueVm> {
-  const { name, memoryBytes, seed, operationsPerSec, writeShare, stateFolder = plan.folder } = plan;
+  const {
+    name,
+    memoryBytes,
+    seed,
+    operationsPerSec,
+    writeShare,
+    stateDirectory = plan.directory,
+  } = plan;
   const machine = await linuxMachine('kv', memoryBytes, `dwcp.ip=${GUEST_ADDRESS}`);
   return {
     qemu: machine.qemu,
     args: networked(machine.args),
-    statePath: join(stateFolder, `${name}.state`),
+    statePath: join(stateDirectory, `${name}.state`),
     memoryBytes,
     load: {
       type: 'load',
@@ -70,19 +77,19 @@ export async function keyValueVm(plan: GuestPlan): Promise<KeyValueVm> {
       seed,
       operationsPerSec,
       writeShare,
-      versionsPath: join(stateFolder, `${name}.versions`),
-      listPath: join(stateFolder, 'files'),
+      versionsPath: join(stateDirectory, `${name}.versions`),
+      listPath: join(stateDirectory, 'files'),
     },
   };
 }
 
 export async function saveGuest(plan: GuestPlan): Promise<SavedGuest> {
-  const { folder, name, memoryBytes, enterClient, seed } = plan;
+  const { directory, name, memoryBytes, enterClient, seed } = plan;
   const vm = await keyValueVm(plan);
   const { load } = vm;
   const { at, listPath } = load;
   writeFileSync(load.versionsPath, '[]');
-  const { running, qmp } = await launchVm(withPrivateRam(vm), folder, `boot-${name}`, []);
+  const { running, qmp } = await launchVm(withPrivateRam(vm), directory, `boot-${name}`, []);
   const client = new LoadProcess(enterClient);
   try {
     const filled = await client.ask({
@@ -137,8 +144,8 @@ export class LoadProcess {
     });
   }
 
-  async ask(command: LoadCommand): Promise<LoadSaid> {
-    const said = await new Promise<LoadSaid>((resolve, reject) => {
+  async ask(command: LoadCommand): Promise<LoadMessage> {
+    const reply = await new Promise<LoadMessage>((resolve, reject) => {
       const refuse = (why: string): void =>
         reject(new DwcpError('ERR_DWCP_GUEST_FAILED', `the guest's client: ${why}`));
       if (this.#ended !== null) return refuse(this.#ended);
@@ -148,18 +155,18 @@ export class LoadProcess {
       this.#process.once('message', (message) => {
         clearTimeout(timer);
         this.#process.off('exit', over);
-        resolve(message as LoadSaid);
+        resolve(message as LoadMessage);
       });
       this.#process.send(command);
     });
-    if (said.type === 'failed') throw new DwcpError('ERR_DWCP_GUEST_FAILED', said.error);
-    return said;
+    if (reply.type === 'failed') throw new DwcpError('ERR_DWCP_GUEST_FAILED', reply.error);
+    return reply;
   }
 
   async report(): Promise<LoadReport> {
-    const said = await this.ask({ type: 'report' });
-    assert(said.type === 'report', 'a report is answered with one');
-    return said;
+    const reply = await this.ask({ type: 'report' });
+    assert(reply.type === 'report', 'a report is answered with one');
+    return reply;
   }
 
   /** Ends the client, which saves the record versions for the VM's next client. */

@@ -7,22 +7,22 @@ import {
 import { type GuestPlan, type SavedGuest, saveGuest } from './guest.ts';
 import {
   type LinkCount,
-  moveOverWan,
+  migrateOverWan,
   type WanArm,
-  type WanMove,
+  type WanMigration,
   type WanRunOptions,
 } from './migration-run.ts';
 
 export interface WanLabPlan
   extends Omit<WanRunOptions, 'vm' | 'sibling' | 'name' | 'onShare' | 'countLink'>,
     Rounds<WanArm> {
-  readonly guest: Omit<GuestPlan, 'folder' | 'enterClient'>;
+  readonly guest: Omit<GuestPlan, 'directory' | 'enterClient'>;
 }
 
 export type WanLabReport =
   | ({ readonly type: 'saved' } & Pick<SavedGuest, 'nonZeroShare' | 'fileBytes' | 'valueBytes'>)
   | { readonly type: 'share'; readonly contender: number; readonly share: number }
-  | RunReport<WanMove>
+  | RunReport<WanMigration>
   /** Answered with a {@link LinkCount}. */
   | { readonly type: 'count' };
 
@@ -33,28 +33,28 @@ const SIBLING = { name: 'sibling', seed: 2 } as const;
 const SHARE_EVERY_MS = 500;
 
 async function runLab(plan: WanLabPlan): Promise<void> {
-  const { folder, enterClient, contenders } = plan;
-  const vm = await saveGuest({ ...plan.guest, folder, enterClient });
+  const { directory, enterClient, contenders } = plan;
+  const vm = await saveGuest({ ...plan.guest, directory, enterClient });
   const needsSibling = contenders.some((arm) => arm.type === 'agents' && arm.seen === 'image');
   const sibling = needsSibling
-    ? await saveGuest({ ...plan.guest, folder, enterClient, ...SIBLING })
+    ? await saveGuest({ ...plan.guest, directory, enterClient, ...SIBLING })
     : null;
   const { nonZeroShare, fileBytes, valueBytes } = vm;
   report({ type: 'saved', nonZeroShare, fileBytes, valueBytes });
   await runRounds(plan, (arm, name, contender) => {
-    const onShare = seldom((share) => report({ type: 'share', contender, share }));
+    const onShare = throttleProgress((share) => report({ type: 'share', contender, share }));
     const options = { ...plan, vm, sibling, name, onShare, countLink };
-    return moveOverWan(options, arm);
+    return migrateOverWan(options, arm);
   });
 }
 
-function seldom(say: (share: number) => void): (share: number) => void {
+function throttleProgress(report: (share: number) => void): (share: number) => void {
   let lastMs = 0;
   return (share) => {
     const nowMs = performance.now();
     if (nowMs - lastMs < SHARE_EVERY_MS) return;
     lastMs = nowMs;
-    say(share);
+    report(share);
   };
 }
 

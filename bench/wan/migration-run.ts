@@ -7,27 +7,27 @@ import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import { assert } from '../../src/util/assert.ts';
 import { clientOf, linked, onTwoHosts } from '../cluster.ts';
+import type { GuestObserver } from '../migration/guest-observer.ts';
 import { multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
 import {
-  moveByAgents,
-  moveByQemu,
+  migrateWithAgents,
+  migrateWithQemu,
   type VmHosts,
-  type VmMove,
+  type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import type { Witness } from '../migration/witness.ts';
 import { until } from '../until.ts';
-import { type ClientTestimony, clientWitness } from './client-witness.ts';
+import { type ClientObservation, clientObserver } from './client-observer.ts';
 import type { SavedGuest } from './guest.ts';
 
 /** The content that the destination has seen before: nothing, another VM of the same image, or this very VM. */
-export type SeenBefore = 'nothing' | 'image' | 'vm';
+export type CachedContent = 'nothing' | 'image' | 'vm';
 
 export interface AgentsArm {
   readonly type: 'agents';
   readonly dataPath: MemoryPath['dataPath'];
   readonly profile: TransferProfile;
-  readonly seen: SeenBefore;
+  readonly seen: CachedContent;
 }
 
 /** `agents` is ours. */
@@ -42,7 +42,7 @@ export type WanArm =
       readonly level: number;
     };
 
-export interface WanMove {
+export interface WanMigration {
   /** The time from the command until the guest has left the source and runs at its destination. */
   readonly totalMs: number;
   /** Longest time in which the guest's client had no answer. */
@@ -74,7 +74,7 @@ export interface WanRunOptions {
   readonly hosts: VmHosts;
   readonly addressA: string;
   readonly enterClient: readonly string[];
-  readonly folder: string;
+  readonly directory: string;
   readonly name: string;
   readonly maxDowntimeMs: number;
   readonly countLink: () => Promise<LinkCount>;
@@ -84,10 +84,10 @@ export interface WanRunOptions {
 
 const MIB = 2 ** 20;
 
-export async function moveOverWan(options: WanRunOptions, arm: WanArm): Promise<WanMove> {
-  if (arm.type === 'agents') return await moveByNewAgents(options, arm);
+export async function migrateOverWan(options: WanRunOptions, arm: WanArm): Promise<WanMigration> {
+  if (arm.type === 'agents') return await migrateWithNewAgents(options, arm);
   return figuresOf(
-    await moveByQemu(runOf(options), tuningOf(arm, options.vm.memoryBytes)),
+    await migrateWithQemu(runOf(options), tuningOf(arm, options.vm.memoryBytes)),
     options,
   );
 }
@@ -105,7 +105,7 @@ function tuningOf(arm: WanArm & { type: 'qemu' }, memoryBytes: number): QemuTuni
 }
 
 /** A cluster of its own: nothing is left of earlier moves, in memory or on disk. */
-async function moveByNewAgents(options: WanRunOptions, arm: AgentsArm): Promise<WanMove> {
+async function migrateWithNewAgents(options: WanRunOptions, arm: AgentsArm): Promise<WanMigration> {
   const { vm, sibling, hosts, addressA } = options;
   const cluster = await startDemoCluster({
     settings: { qemu: { ...vm.qemu }, link: { mode: 'internet' } },
@@ -114,13 +114,13 @@ async function moveByNewAgents(options: WanRunOptions, arm: AgentsArm): Promise<
   });
   try {
     await linked(cluster);
-    if (arm.seen === 'nothing') return await moveInCluster(options, cluster, arm);
+    if (arm.seen === 'nothing') return await migrateInCluster(options, cluster, arm);
     const seen = arm.seen === 'vm' ? vm : sibling;
     assert(seen !== null, 'another VM of the image was saved');
     const before = { ...options, vm: seen, name: `${options.name}-before`, onShare: () => {} };
-    await moveInCluster(before, cluster, arm);
+    await migrateInCluster(before, cluster, arm);
     await cached(cluster, 'b');
-    return await moveInCluster(options, cluster, arm);
+    return await migrateInCluster(options, cluster, arm);
   } finally {
     await cluster.stop();
   }
@@ -146,22 +146,26 @@ export async function cached(cluster: DemoCluster, node: string): Promise<void> 
   );
 }
 
-async function moveInCluster(
+async function migrateInCluster(
   options: WanRunOptions,
   cluster: DemoCluster,
   { dataPath, profile }: AgentsArm,
-): Promise<WanMove> {
-  const move = await moveByAgents(runOf(options), cluster, { dataPath, profile, verify: 'off' });
-  return figuresOf(move, options);
+): Promise<WanMigration> {
+  const migration = await migrateWithAgents(runOf(options), cluster, {
+    dataPath,
+    profile,
+    verify: 'off',
+  });
+  return figuresOf(migration, options);
 }
 
 /** What the client saw, and what passed the link meanwhile. */
-type Seen = ClientTestimony & { readonly link: LinkCount };
+type ClientAndLinkObservation = ClientObservation & { readonly link: LinkCount };
 
-function runOf(options: WanRunOptions): VmRun<Seen> {
+function runOf(options: WanRunOptions): VmRun<ClientAndLinkObservation> {
   const { vm, enterClient, countLink } = options;
-  const witness = (): Witness<Seen> => {
-    const client = clientWitness(vm, enterClient);
+  const createObserver = (): GuestObserver<ClientAndLinkObservation> => {
+    const client = clientObserver(vm, enterClient);
     let start: LinkCount | null = null;
     return {
       before: async () => {
@@ -182,11 +186,14 @@ function runOf(options: WanRunOptions): VmRun<Seen> {
       close: client.close,
     };
   };
-  return { ...options, witness };
+  return { ...options, createObserver };
 }
 
-function figuresOf(move: VmMove & Seen, { hosts: { bytesPerSec = 0 } }: WanRunOptions): WanMove {
-  const { totalMs, downtimeMs, longestGapBeforeMs, link } = move;
+function figuresOf(
+  migration: VmMigration & ClientAndLinkObservation,
+  { hosts: { bytesPerSec = 0 } }: WanRunOptions,
+): WanMigration {
+  const { totalMs, downtimeMs, longestGapBeforeMs, link } = migration;
   const { forwardBytes } = link;
   return {
     totalMs,

@@ -14,12 +14,12 @@ import type {
 } from '../document.ts';
 import { benchDocument, formatFigure, sideResult } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
-import { inVmFolder } from '../migration/vm-folder.ts';
-import { chosen } from '../settings.ts';
+import { withVmDirectory } from '../migration/vm-directory.ts';
+import { resolveSettings } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
 import { type GuestLan, withGuestLan } from './guest-lan.ts';
 import type { WanLabPlan, WanLabReport } from './migration-lab.ts';
-import type { AgentsArm, LinkCount, SeenBefore, WanArm, WanMove } from './migration-run.ts';
+import type { AgentsArm, CachedContent, LinkCount, WanArm, WanMigration } from './migration-run.ts';
 
 const ALL_ARMS = 'ours,stream,v1,plain,xbzrle,multifd-zstd,image,visit';
 
@@ -73,29 +73,33 @@ export const wanMigrationBench: Bench = {
 };
 
 async function runWanMigration(options: BenchRunOptions): Promise<BenchDocument> {
-  const settings: Settings = chosen(DEFAULTS[options.quick ? 'quick' : 'whole'], options.settings);
+  const settings: Settings = resolveSettings(
+    DEFAULTS[options.quick ? 'quick' : 'whole'],
+    options.settings,
+  );
   const contenders = settings.arms.split(',').map((arm) => contenderOf(arm, settings));
-  if (!settings.arms.startsWith('ours')) throw wrong('arms', settings.arms, 'ours first');
+  if (!settings.arms.startsWith('ours'))
+    throw invalidSettingError('arms', settings.arms, 'ours first');
   // Downloads happen now, because the lab's namespaces have no outside network.
   await linuxMachine('kv', sizeOf(settings), '');
-  const course = await inVmFolder((folder) =>
+  const caseRuns = await withVmDirectory((directory) =>
     withWan({ profile: profileOf(settings.profile) }, (wan) =>
-      withGuestLan(wan, (lan) => runCourse({ settings, contenders, folder, wan, lan, options })),
+      withGuestLan(wan, (lan) => runCase({ settings, contenders, directory, wan, lan, options })),
     ),
   );
-  return benchDocument('wan-migration', courseResults(course));
+  return benchDocument('wan-migration', caseResults(caseRuns));
 }
 
 function profileOf(name: string): WanProfile {
   if (name in PROFILES) return name as WanProfile;
-  throw wrong('profile', name, Object.keys(PROFILES).join(', '));
+  throw invalidSettingError('profile', name, Object.keys(PROFILES).join(', '));
 }
 
 /** A smaller guest has no room beyond the kernel, the records and the free reserve. */
 function sizeOf({ size }: Settings): number {
   const memoryBytes = parseBytes(size);
   if (memoryBytes >= MEMORY_BYTES_MIN) return memoryBytes;
-  throw wrong('size', size, `${formatBytes(MEMORY_BYTES_MIN)} and more`);
+  throw invalidSettingError('size', size, `${formatBytes(MEMORY_BYTES_MIN)} and more`);
 }
 
 function contenderOf(name: string, settings: Settings): Contender {
@@ -123,7 +127,7 @@ function contenderOf(name: string, settings: Settings): Contender {
       return { name: `QEMU multifd ${channels}, zstd level ${level}`, arm, ratioMax: 0.85 };
     }
     default:
-      throw wrong('arms', name, `ours (first), and of ${ALL_ARMS}`);
+      throw invalidSettingError('arms', name, `ours (first), and of ${ALL_ARMS}`);
   }
 }
 
@@ -132,34 +136,34 @@ function agents(name: string, differences: Partial<AgentsArm> = {}): Contender {
   return { name, arm: { ...usual, ...differences }, ratioMax: null };
 }
 
-function wrong(setting: string, value: string, allowed: string): DwcpError {
+function invalidSettingError(setting: string, value: string, allowed: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `${setting} cannot be "${value}"`, {
     hint: `Allowed: ${allowed}.`,
   });
 }
 
-interface CourseOptions {
+interface CaseOptions {
   readonly settings: Settings;
   readonly contenders: readonly Contender[];
-  readonly folder: string;
+  readonly directory: string;
   readonly wan: Wan;
   readonly lan: GuestLan;
   readonly options: BenchRunOptions;
 }
 
-interface Course extends CourseOptions {
+interface CaseRuns extends CaseOptions {
   readonly name: string;
   readonly nonZeroShare: number;
   /** The moves of each contender. Null marks a failed move. */
-  readonly moves: readonly (WanMove | null)[][];
+  readonly migrations: readonly (WanMigration | null)[][];
 }
 
-async function runCourse(course: CourseOptions): Promise<Course> {
-  const { settings, contenders, folder, wan, lan, options } = course;
+async function runCase(caseRuns: CaseOptions): Promise<CaseRuns> {
+  const { settings, contenders, directory, wan, lan, options } = caseRuns;
   const memoryBytes = sizeOf(settings);
-  const name = caseName(course, memoryBytes);
+  const name = caseName(caseRuns, memoryBytes);
   const plan: WanLabPlan = {
-    folder,
+    directory,
     enterClient: lan.enterClient,
     addressA: wan.addresses.a,
     hosts: {
@@ -178,7 +182,7 @@ async function runCourse(course: CourseOptions): Promise<Course> {
       writeShare: Number(settings.writes),
     },
   };
-  const moves = contenders.map((): (WanMove | null)[] => []);
+  const migrations = contenders.map((): (WanMigration | null)[] => []);
   let nonZeroShare = 0;
   const whole = plan.repetitions * contenders.length;
   const script = new URL('./migration-lab.js', import.meta.url);
@@ -194,41 +198,44 @@ async function runCourse(course: CourseOptions): Promise<Course> {
           `(${formatBytes(report.fileBytes)} of files, ${formatBytes(report.valueBytes)} of values)`,
       );
     } else if (report.type === 'share') {
-      const done = moves.flat().length;
+      const done = migrations.flat().length;
       options.onShare?.(`move ${done + 1} of ${whole}: ${who}`, report.share);
     } else if (report.type === 'moved') {
-      refuseBeyondFloor(who, report.move, wan);
-      moves[report.contender]?.push(report.move);
-      options.onProgress(`${name}: ${who}: ${describeMove(report.move)}`);
+      assertWithinLinkRate(who, report.migration, wan);
+      migrations[report.contender]?.push(report.migration);
+      options.onProgress(`${name}: ${who}: ${describeMigration(report.migration)}`);
     } else if (report.type === 'failed') {
-      moves[report.contender]?.push(null);
+      migrations[report.contender]?.push(null);
       options.onProgress(`${name}: ${who}: failed: ${report.error}`);
     }
   });
-  return { ...course, name, nonZeroShare, moves };
+  return { ...caseRuns, name, nonZeroShare, migrations };
 }
 
-function caseName({ settings, wan }: CourseOptions, memoryBytes: number): string {
+function caseName({ settings, wan }: CaseOptions, memoryBytes: number): string {
   const { shape } = wan;
   const link = `${shape.rateBitsPerSec / MBIT} Mbit/s, ${shape.roundTripMs} ms, ${shape.lossPercent} %`;
   const load = `${settings.operations} operations/s, ${100 * Number(settings.writes)} % writes`;
   return `key-value guest ${formatBytes(memoryBytes)}, ${load}, ${settings.profile} (${link})`;
 }
 
-function describeMove(move: WanMove): string {
+function describeMigration(migration: WanMigration): string {
   return (
-    `total ${formatFigure(move.totalMs / 1000)} s, downtime ${formatFigure(move.downtimeMs)} ms ` +
-    `(longest gap before ${formatFigure(move.longestGapBeforeMs)} ms), ` +
-    `${formatBytes(move.wireBytes)} over the link (${formatFigure(100 * move.linkUse)} % of it used), ` +
-    `${formatFigure(100 * move.queueDropShare)} % of packets too many for its queue`
+    `total ${formatFigure(migration.totalMs / 1000)} s, downtime ${formatFigure(migration.downtimeMs)} ms ` +
+    `(longest gap before ${formatFigure(migration.longestGapBeforeMs)} ms), ` +
+    `${formatBytes(migration.wireBytes)} over the link (${formatFigure(100 * migration.linkUse)} % of it used), ` +
+    `${formatFigure(100 * migration.queueDropShare)} % of packets too many for its queue`
   );
 }
 
 /** A move faster than the link's rate allows is a measurement error. */
-function refuseBeyondFloor(who: string, move: WanMove, { shape }: Wan): void {
+function assertWithinLinkRate(who: string, migration: WanMigration, { shape }: Wan): void {
   const queuedBytes = shape.queueBytes;
-  const floorMs = ((move.forwardBytes - queuedBytes) * 8000) / shape.rateBitsPerSec;
-  assert(move.totalMs >= floorMs, `${who}: ${move.totalMs} ms, but the link needs ${floorMs} ms`);
+  const floorMs = ((migration.forwardBytes - queuedBytes) * 8000) / shape.rateBitsPerSec;
+  assert(
+    migration.totalMs >= floorMs,
+    `${who}: ${migration.totalMs} ms, but the link needs ${floorMs} ms`,
+  );
 }
 
 async function countLink(wan: Wan): Promise<LinkCount> {
@@ -245,17 +252,17 @@ async function countLink(wan: Wan): Promise<LinkCount> {
 
 type Figure = 'totalMs' | 'wireBytes' | 'downtimeMs' | 'longestGapBeforeMs' | 'linkUse';
 
-function courseResults(course: Course): BenchResult[] {
-  const { contenders, moves, name, settings } = course;
-  const rounds = Math.max(...moves.map((of) => of.length));
+function caseResults(caseRuns: CaseRuns): BenchResult[] {
+  const { contenders, migrations, name, settings } = caseRuns;
+  const rounds = Math.max(...migrations.map((of) => of.length));
   const whole = Array.from({ length: rounds }, (_, round) => round).filter((round) =>
-    moves.every((of) => (of[round] ?? null) !== null),
+    migrations.every((of) => (of[round] ?? null) !== null),
   );
   if (whole.length === 0) {
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `${name}: no round was finished by all`);
   }
   const samples = (index: number, figure: Figure): number[] =>
-    whole.map((round) => moves[index]?.[round]?.[figure] ?? 0);
+    whole.map((round) => migrations[index]?.[round]?.[figure] ?? 0);
   const result = (what: string, unit: string, figure: Figure): BenchResult => ({
     case: `${name}: ${what}`,
     unit,
@@ -267,7 +274,7 @@ function courseResults(course: Course): BenchResult[] {
       index === 0 ? [] : [pairwise(peer.name, samples(0, figure), samples(index, figure))],
     ),
   });
-  const judged = (of: BenchResult): BenchResult => ({ ...of, targets: ratioTargets(of, course) });
+  const judged = (of: BenchResult): BenchResult => ({ ...of, targets: ratioTargets(of, caseRuns) });
   const total = judged(result('total', 'ms', 'totalMs'));
   const isTwoGib = parseBytes(settings.size) === 2 * GIB;
   const inTime = isTwoGib
@@ -279,17 +286,17 @@ function courseResults(course: Course): BenchResult[] {
     result('downtime seen by the client', 'ms', 'downtimeMs'),
     { ...result('part of the link that was used', 'share', 'linkUse'), higherIsBetter: true },
     result('longest gap of the same client before the move', 'ms', 'longestGapBeforeMs'),
-    sideResult(`${name}: pages that are not zero`, 'share', true, [course.nonZeroShare]),
-    ...failures(course),
-  ].map((each) => withSeen(each, course));
+    sideResult(`${name}: pages that are not zero`, 'share', true, [caseRuns.nonZeroShare]),
+    ...failures(caseRuns),
+  ].map((each) => withWarmCacheTargets(each, caseRuns));
 }
 
 /** Adds the targets for a warm destination, relative to QEMU's methods or to the first visit. */
-function withSeen(result: BenchResult, { contenders, options }: Course): BenchResult {
+function withWarmCacheTargets(result: BenchResult, { contenders, options }: CaseRuns): BenchResult {
   const isTotal = result.case.endsWith(': total');
   const isBytes = result.case.endsWith(': bytes over the link');
   if (options.quick || !(isTotal || isBytes)) return result;
-  const of = (seen: SeenBefore): PeerResult | undefined => {
+  const of = (seen: CachedContent): PeerResult | undefined => {
     const arm = contenders.find((each) => each.arm.type === 'agents' && each.arm.seen === seen);
     return result.peers.find((peer) => peer.name === arm?.name);
   };
@@ -307,7 +314,7 @@ function withSeen(result: BenchResult, { contenders, options }: Course): BenchRe
   return { ...result, targets: [...result.targets, ...ofImage, ...ofVisit] };
 }
 
-function ratioTargets({ peers }: BenchResult, { contenders, options }: Course): Target[] {
+function ratioTargets({ peers }: BenchResult, { contenders, options }: CaseRuns): Target[] {
   if (options.quick) return [];
   return contenders.flatMap(({ name, ratioMax }) => {
     const peer = peers.find((each) => each.name === name);
@@ -317,9 +324,9 @@ function ratioTargets({ peers }: BenchResult, { contenders, options }: Course): 
 }
 
 /** Failed moves are reported for every contender. */
-function failures({ name, contenders, moves }: Course): BenchResult[] {
+function failures({ name, contenders, migrations }: CaseRuns): BenchResult[] {
   return contenders.flatMap((contender, index) => {
-    const failed = (moves[index] ?? []).filter((move) => move === null).length;
+    const failed = (migrations[index] ?? []).filter((migration) => migration === null).length;
     if (failed === 0) return [];
     return [sideResult(`${name}: ${contender.name}: failed moves`, 'moves', false, [failed])];
   });

@@ -29,14 +29,14 @@ export function hasBrowser(): boolean {
 }
 
 export class Browser {
-  readonly #folder: string = mkdtempSync(join(tmpdir(), 'dwcp-chromium-'));
+  readonly #directory: string = mkdtempSync(join(tmpdir(), 'dwcp-chromium-'));
   readonly #process: ChildProcess;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   #session: string | undefined;
   #calls = 0;
 
   private constructor() {
-    const flags = [...FLAGS, `--user-data-dir=${this.#folder}`, 'about:blank'];
+    const flags = [...FLAGS, `--user-data-dir=${this.#directory}`, 'about:blank'];
     const stdio = ['ignore', 'ignore', 'ignore', 'pipe', 'pipe'] as const;
     this.#process = spawn('chromium', flags, { stdio: [...stdio] });
     let rest = '';
@@ -120,7 +120,7 @@ export class Browser {
     await ended;
     // Chromium's child processes may still write here, so retry. `rm` lists the directory again
     // each time.
-    await rm(this.#folder, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 });
+    await rm(this.#directory, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 });
   }
 
   #call(method: string, params: object): Promise<Record<string, unknown>> {

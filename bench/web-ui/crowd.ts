@@ -4,20 +4,23 @@
  */
 import type { DwcpNode, GroupMember, VmOwner } from '../../src/api.ts';
 
-export const CROWD = { hosts: 100, vms: 1000 } as const;
+export const FAKE_FLEET_SIZE = { hosts: 100, vms: 1000 } as const;
 /** The signal that increments the epoch of every fake VM. */
-export const STIR = 'SIGUSR2';
+export const BUMP_EPOCHS_SIGNAL = 'SIGUSR2';
 
-export function addCrowd(node: DwcpNode): DwcpNode {
+export function addFakeFleet(node: DwcpNode): DwcpNode {
   const realOwners = node.owners.bind(node);
   const realMembers = node.groupMembers.bind(node);
   let epoch = 1;
-  process.on(STIR, () => {
+  process.on(BUMP_EPOCHS_SIGNAL, () => {
     epoch += 1;
   });
-  const hosts = Array.from({ length: CROWD.hosts }, (_, at) => {
+  const hosts = Array.from({ length: FAKE_FLEET_SIZE.hosts }, (_, at) => {
     const host = `host-${at}`;
-    const vms = Array.from({ length: CROWD.vms / CROWD.hosts }, (_, vm) => `vm-${at}-${vm}`);
+    const vms = Array.from(
+      { length: FAKE_FLEET_SIZE.vms / FAKE_FLEET_SIZE.hosts },
+      (_, vm) => `vm-${at}-${vm}`,
+    );
     return { host, vms };
   });
   node.owners = (): readonly VmOwner[] => [

@@ -1,9 +1,9 @@
 /** Takes the place of `dwcp agent --json`, with the fake hosts and VMs of `crowd.ts` added. */
 import { parseArgs } from 'node:util';
-import { launchAgent } from '../../src/agent/life/launch.ts';
+import { launchAgent } from '../../src/agent/lifecycle/launch.ts';
 import * as library from '../../src/index.ts';
 import { assert } from '../../src/util/assert.ts';
-import { addCrowd } from './crowd.ts';
+import { addFakeFleet } from './crowd.ts';
 
 const { config } = parseArgs({
   options: { config: { type: 'string' }, json: { type: 'boolean' } },
@@ -16,7 +16,7 @@ await launchAgent(
   {
     load: async () => ({
       ...library,
-      startNode: async (options) => addCrowd(await library.startNode(options)),
+      startNode: async (options) => addFakeFleet(await library.startNode(options)),
     }),
     logFormat: 'json',
     onReady: (fields) => console.log(JSON.stringify({ type: 'ready', ...fields })),

@@ -5,10 +5,10 @@ import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench } from '../document.ts';
 import { benchDocument } from '../harness.ts';
 import { Browser, hasBrowser } from './browser.ts';
-import { delayCase, memoryCase } from './deaf-readers.ts';
 import { paintingCases } from './painting.ts';
 import { scrollingCase } from './scrolling.ts';
-import { onStage } from './stage.ts';
+import { delayCase, memoryCase } from './stalled-readers.ts';
+import { withTestbed } from './testbed.ts';
 
 export const pageBench: Bench = {
   name: 'page',
@@ -19,9 +19,9 @@ export const pageBench: Bench = {
         hint: 'Run: apt-get install -y chromium',
       });
     }
-    const times = await onStage(async (stage) => [
-      ...(await withBrowser((browser) => paintingCases(browser, stage, options))),
-      await delayCase(stage, options),
+    const times = await withTestbed(async (testbed) => [
+      ...(await withBrowser((browser) => paintingCases(browser, testbed, options))),
+      await delayCase(testbed, options),
     ]);
     const memory = await memoryCase(options);
     const scrolling = await withBrowser((browser) => scrollingCase(browser, options));

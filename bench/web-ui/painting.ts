@@ -7,24 +7,24 @@ import type { BenchResult, BenchRunOptions } from '../document.ts';
 import { measureCase } from '../harness.ts';
 import { atMost } from '../statistics.ts';
 import type { Browser } from './browser.ts';
-import { CROWD } from './crowd.ts';
-import type { Stage } from './stage.ts';
+import { FAKE_FLEET_SIZE } from './crowd.ts';
+import type { Testbed } from './testbed.ts';
 
 const TABS = 8;
-const HAS_CROWD = `document.querySelector('tbody')?.rows.length >= ${CROWD.hosts}`;
+const HAS_CROWD = `document.querySelector('tbody')?.rows.length >= ${FAKE_FLEET_SIZE.hosts}`;
 const FIRST_EPOCH = `document.querySelector('td.number')?.textContent`;
 
 export async function paintingCases(
   browser: Browser,
-  stage: Stage,
+  testbed: Testbed,
   { quick, onProgress }: BenchRunOptions,
 ): Promise<readonly BenchResult[]> {
-  const link = await stage.link();
+  const link = await testbed.link();
   await browser.go(link.href);
   await browser.textWith('VMs running');
   const measure = (name: string, limitMs: number, run: () => Promise<number>) =>
     measureCase({
-      case: `${name}, ${CROWD.hosts} made-up hosts with ${CROWD.vms} VMs`,
+      case: `${name}, ${FAKE_FLEET_SIZE.hosts} made-up hosts with ${FAKE_FLEET_SIZE.vms} VMs`,
       unit: 'ms',
       higherIsBetter: false,
       ours: { name: 'page', run },
@@ -51,7 +51,7 @@ export async function paintingCases(
     epoch += 1;
     // The pause spreads the events evenly over the event stream's update interval.
     await delay((epoch * 97) % 250);
-    return timed(stage.stir, `${FIRST_EPOCH} === '${epoch}'`);
+    return timed(testbed.bumpEpochs, `${FIRST_EPOCH} === '${epoch}'`);
   };
   const results = [
     await measure('first paint of the hosts', 1000, () => load('hosts')),
@@ -66,7 +66,7 @@ export async function paintingCases(
   }
   const nextTab = (): Promise<number> => {
     epoch += 1;
-    stage.stir();
+    testbed.bumpEpochs();
     return timed(() => browser.show(tabs[epoch % TABS] ?? ''), `${FIRST_EPOCH} === '${epoch}'`);
   };
   return [...results, await measure(`one of ${TABS} tabs, shown until fresh`, 2000, nextTab)];

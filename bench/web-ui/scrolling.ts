@@ -46,10 +46,10 @@ export async function scrollingCase(
 ): Promise<BenchResult> {
   onProgress(`viewer: simulating ${EVENTS} events`);
   const html = await viewerHtml();
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-viewer-'));
-  const remove = () => rmSync(folder, { recursive: true });
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-viewer-'));
+  const remove = () => rmSync(directory, { recursive: true });
   await cleanedUp(remove, async () => {
-    const file = join(folder, 'replay.html');
+    const file = join(directory, 'replay.html');
     writeFileSync(file, html);
     await browser.go(pathToFileURL(file).href);
     await browser.painted(`document.querySelector('li')`);

@@ -11,7 +11,7 @@ import type { LibvirtMachine } from '../hypervisor/libvirt/host.ts';
 import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
 import type { SimHost } from '../world/host.ts';
 import { NO_VM_PORTS } from './no-vm-ports.ts';
-import type { RecordStep } from './telling-storage.ts';
+import type { RecordStep } from './observed-storage.ts';
 
 export interface AgentOptions {
   readonly streams: number;

@@ -3,10 +3,10 @@ import type { PeerAddress } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
-import { Landings } from '../checkers/landings.ts';
 import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
 import { Nonces } from '../checkers/nonces.ts';
+import { PageWriteChecker } from '../checkers/page-writes.ts';
 import { simNotary } from '../fleet/notary.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
@@ -15,7 +15,7 @@ import { simQemuHypervisor } from '../hypervisor/launcher/launcher.ts';
 import { startLibvirtDriver } from '../hypervisor/libvirt/driver.ts';
 import { MemoryHypervisorModel } from '../hypervisor/memory-hypervisor.ts';
 import { dataDirOf } from '../hypervisor/record-files.ts';
-import { simPbftParts } from '../pbft/parts.ts';
+import { simPbftDependencies } from '../pbft/dependencies.ts';
 import { SimContentCache } from '../transport/bulk/content-cache.ts';
 import { LocalSockets } from '../transport/bulk/local-socket.ts';
 import { simBulk } from '../transport/bulk.ts';
@@ -26,14 +26,14 @@ import type { World } from '../world/world.ts';
 import { type AgentOptions, DEFAULT_OPTIONS, MODE_RULES } from './agent-options.ts';
 import { bootGuest } from './boot-guest.ts';
 import { digestOf, randomOf } from './group.ts';
-import { tellingLogs, tellingStorage } from './telling-storage.ts';
+import { observedLogs, observedStorage } from './observed-storage.ts';
 
 /**
  * Round-trip times for a near, a medium and a distant peer. Each pair of hosts switches among them
  * over time.
  */
 const ROUND_TRIPS_US = [1_000, 30_000, 90_000];
-const WAY_LASTS_US: readonly [number, number] = [1_000_000, 8_000_000];
+const RTT_LIFETIME_US: readonly [number, number] = [1_000_000, 8_000_000];
 
 /** Grace periods for a broken link: zero, shorter than most faults, and longer than any fault. */
 const GRACES_MS = [0, 2_000, 8_000, 60_000, 60_000];
@@ -58,16 +58,16 @@ export class SimAgents {
   readonly tcp: SimTcp;
   readonly log: GuestLog = new GuestLog();
   readonly ledger: Ledger = new Ledger();
-  readonly landings: Landings = new Landings();
+  readonly pageWrites: PageWriteChecker = new PageWriteChecker();
   readonly nonces: Nonces = new Nonces();
   readonly modeChanges: ModeChanges = new ModeChanges({ ...MODE_LIMITS, ...MODE_RULES });
   /** Hosts whose agent has had a disk error since it started. */
-  readonly hurt: Set<SimHost> = new Set();
+  readonly hostsWithDiskErrors: Set<SimHost> = new Set();
   readonly powerLosses: Map<SimHost, number> = new Map();
   /** Hosts that a test removes from the cluster. */
   readonly dismissed: Set<string> = new Set();
   /** Hosts whose agent has halted. */
-  readonly halted: Set<string> = new Set();
+  readonly haltedHosts: Set<string> = new Set();
   /** Hosts whose configuration names no peers, as after `dwcp join`. They have only the log's addresses. */
   readonly withoutPeers: Set<SimHost> = new Set();
   readonly #options: AgentOptions;
@@ -77,7 +77,7 @@ export class SimAgents {
   readonly #nodes = new Map<string, SpawnedNode>();
   readonly #guestWorld: GuestWorld;
   readonly #resumeGraceMs: number;
-  readonly #ways = new Map<string, { rttUs: number; untilUs: number }>();
+  readonly #roundTripsByPair = new Map<string, { rttUs: number; untilUs: number }>();
   /** By VM, the host and agent incarnation that is starting it. */
   readonly #launching = new Map<string, { readonly host: SimHost; readonly incarnation: number }>();
 
@@ -95,8 +95,8 @@ export class SimAgents {
       allowsQemuFault: this.#options.allowsQemuFault,
       fillsEarly: this.#options.fillsEarly,
       hashes,
-      held: (process, page) => this.#held(process, page),
-      missing: (process, page) => this.#missing(process, page),
+      held: (process, page) => this.#onPageRetained(process, page),
+      missing: (process, page) => this.#onPageMissing(process, page),
       operationUs: (vm) => {
         const known = operationUs.get(vm);
         const drawn = known ?? world.random(`guest/${vm}`).between(...OPERATION_US);
@@ -111,7 +111,7 @@ export class SimAgents {
       host.whenCrashed(() => {
         this.#nodes.delete(host.name);
         this.modeChanges.restarted(host.name);
-        this.hurt.delete(host);
+        this.hostsWithDiskErrors.delete(host);
       });
     }
   }
@@ -153,19 +153,19 @@ export class SimAgents {
       world.sometimes('an agent restarted with a fence', name.startsWith('fence/'));
       world.sometimes('an agent restarted with an arrival', name.startsWith('arrival/'));
     }
-    const { tcp, ledger, landings, nonces: seals } = this;
+    const { tcp, ledger, pageWrites, nonces: encryptionObserver } = this;
     const { sockets } = guests;
-    const storage = tellingStorage(host, {
+    const storage = observedStorage(host, {
       fails: () => this.#options.failsRecord(host),
-      onError: () => this.hurt.add(host),
+      onError: () => this.hostsWithDiskErrors.add(host),
       onStep: (step) => this.#options.onRecord(host, step),
     });
     const bulk = simBulk({
       tcp,
       host,
       sockets,
-      observers: [ledger, landings],
-      seals,
+      observers: [ledger, pageWrites],
+      encryptionObserver,
       caches: (name) => this.#caches.get(name) ?? null,
       rttUs: (peer) => this.#roundTrip(host.name, peer),
     });
@@ -192,7 +192,7 @@ export class SimAgents {
           ? { voters: [], join: true }
           : { voters, ...this.#options.group(host) },
         log: (fields, message) => {
-          this.#noteModeChange(host, fields);
+          this.#recordModeChange(host, fields);
           onLog(host, fields, message);
         },
       },
@@ -202,10 +202,10 @@ export class SimAgents {
         clock: host.clock,
         storage,
         digest: digestOf(host),
-        openRaftLog: tellingLogs(host, () => this.hurt.add(host)),
-        pbft: simPbftParts(host, storage, () => this.hurt.add(host)),
+        openRaftLog: observedLogs(host, () => this.hostsWithDiskErrors.add(host)),
+        pbft: simPbftDependencies(host, storage, () => this.hostsWithDiskErrors.add(host)),
         onHalt: (error) => {
-          this.halted.add(host.name);
+          this.haltedHosts.add(host.name);
           this.#exit(host, error);
         },
         notary: simNotary(host.name),
@@ -216,7 +216,7 @@ export class SimAgents {
         vms: { ...this.#options.vms(host), domains: driver?.domains },
         cpuUsedUs: () => 0,
         capacity: () => ({
-          roomBytes: GUEST_MEMORY_BYTES,
+          freeMemoryBytes: GUEST_MEMORY_BYTES,
           machine: driver ? { hypervisor: ['libvirt'] } : {},
         }),
       },
@@ -233,11 +233,11 @@ export class SimAgents {
 
   /** Counts the ownership changes that a campaign must have seen. */
   #watch({ ownership }: SpawnedNode): void {
-    const moving = new Map<string, number>();
+    const epochsOfMigratingVms = new Map<string, number>();
     ownership.onChange((vm, now) => {
-      const before = moving.get(vm);
-      if (now === null || now.migration === null) moving.delete(vm);
-      else moving.set(vm, now.epoch);
+      const before = epochsOfMigratingVms.get(vm);
+      if (now === null || now.migration === null) epochsOfMigratingVms.delete(vm);
+      else epochsOfMigratingVms.set(vm, now.epoch);
       const isAborted = now !== null && now.migration === null && before === now.epoch;
       this.world.sometimes('the log aborted a migration', isAborted);
     });
@@ -247,10 +247,10 @@ export class SimAgents {
     view.events$.subscribe((event) => {
       if (event.type !== 'linkMode') return;
       const { outcome } = event.change;
-      const isMoving = [...view.migrations.values()].some(({ phase }) => phase === 'precopy');
+      const isMigrating = [...view.migrations.values()].some(({ phase }) => phase === 'precopy');
       this.world.sometimes(
         'a link switched its mode while pages moved',
-        outcome === 'agreed' && isMoving,
+        outcome === 'agreed' && isMigrating,
       );
       this.world.sometimes('a change of a mode was taken back', outcome === 'rolledBack');
     });
@@ -260,7 +260,7 @@ export class SimAgents {
    * Reads mode changes from the link's log lines, which are written at once. The matching event
    * passes through the node's mailbox and is delayed by a varying time.
    */
-  #noteModeChange(
+  #recordModeChange(
     host: SimHost,
     { peer, outcome, forced }: Readonly<Record<string, unknown>>,
   ): void {
@@ -272,11 +272,14 @@ export class SimAgents {
   #roundTrip(a: string, b: string): number {
     const { nowUs } = this.world;
     const pair = a < b ? `${a} ${b}` : `${b} ${a}`;
-    const way = this.#ways.get(pair);
+    const way = this.#roundTripsByPair.get(pair);
     if (way !== undefined && nowUs < way.untilUs) return way.rttUs;
     const random = this.world.random(`way/${pair}`);
     const rttUs = ROUND_TRIPS_US[random.below(ROUND_TRIPS_US.length)] ?? 0;
-    this.#ways.set(pair, { rttUs, untilUs: nowUs + random.between(...WAY_LASTS_US) });
+    this.#roundTripsByPair.set(pair, {
+      rttUs,
+      untilUs: nowUs + random.between(...RTT_LIFETIME_US),
+    });
     return rttUs;
   }
 
@@ -297,15 +300,15 @@ export class SimAgents {
     // A restarted agent kills any guest that has no record yet.
     const history = this.log.vm(spec.vm);
     this.#launching.set(spec.vm, { host, incarnation: host.incarnation });
-    const unnoted = 'its agent ended before it had noted it';
-    history.lostBecause = unnoted;
+    const unrecordedReason = 'its agent ended before it had noted it';
+    history.lostBecause = unrecordedReason;
     const open = (opened: Completion<Guest>): void =>
       guests.afterStart(() => bootGuest(guests, spec, opened));
     this.node(host)?.adoption.adopt({ name: spec.vm, open }, (outcome) => {
       this.#launching.delete(spec.vm);
       done(outcome);
       if (outcome.ok) {
-        if (history.lostBecause === unnoted) history.lostBecause = null;
+        if (history.lostBecause === unrecordedReason) history.lostBecause = null;
         return;
       }
       history.lostBecause = `it was not taken: ${outcome.error.message}`;
@@ -318,13 +321,13 @@ export class SimAgents {
     return launch !== undefined && launch.host.incarnation === launch.incarnation;
   }
 
-  #held(process: GuestProcess, page: number): void {
+  #onPageRetained(process: GuestProcess, page: number): void {
     this.world.sometimes('a page was held after a crash');
     const { vm, memory } = process;
     this.ledger.held(vm, page, memory.page(page), this.#copies(process, page));
   }
 
-  #missing(process: GuestProcess, page: number): void {
+  #onPageMissing(process: GuestProcess, page: number): void {
     this.world.sometimes('a page was missing after a crash');
     const { vm, memory } = process;
     this.ledger.missing(vm, page, memory.page(page), this.#copies(process, page));
@@ -339,7 +342,7 @@ export class SimAgents {
   processesOf(vm: string): GuestProcess[] {
     const found: GuestProcess[] = [];
     for (const guests of this.#guests.values()) {
-      for (const process of guests.living) if (process.vm === vm) found.push(process);
+      for (const process of guests.liveProcesses) if (process.vm === vm) found.push(process);
     }
     return found;
   }
@@ -353,8 +356,8 @@ export class SimAgents {
     const { onExit } = this.#options;
     host.after(0, 'exit', () => {
       if (onExit !== undefined) return onExit(host, error);
-      if (this.dismissed.has(host.name) && this.halted.has(host.name)) return host.crash();
-      if (this.node(host) === null || this.hurt.has(host)) return this.restart(host);
+      if (this.dismissed.has(host.name) && this.haltedHosts.has(host.name)) return host.crash();
+      if (this.node(host) === null || this.hostsWithDiskErrors.has(host)) return this.restart(host);
       world.violate('owner-halted', `${host.name}: ${error.message}`);
     });
   }

@@ -1,7 +1,7 @@
 /** Starts a new VM's process on a simulated host, and hands it to the shipped driver. */
 
 import type { Guest } from '../../src/ports/hypervisor.ts';
-import { refuseStale } from '../../src/protocols/vmm/disks/records.ts';
+import { checkImagesCurrent } from '../../src/protocols/vmm/disks/records.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { attempt } from '../../src/util/steps.ts';
 import { imageRecordsOf } from '../hypervisor/disk/records.ts';
@@ -18,7 +18,7 @@ export function bootGuest(guests: HostGuests, spec: GuestSpec, done: Completion<
     const images = (spec.diskFiles ?? []).flatMap(
       (file) => storageOf(host).find(file)?.chain ?? [],
     );
-    refuseStale(
+    checkImagesCurrent(
       imageRecordsOf(host).checked(spec.vm),
       images.map(({ path }) => path),
     );

@@ -13,7 +13,7 @@ import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { Random } from '../../src/ports/random.ts';
 import type { Application, SnapshotDigest } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
-import { joined } from '../../src/protocols/consensus/sessions/table.ts';
+import { concatBytes } from '../../src/protocols/consensus/sessions/table.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import type { RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
@@ -94,12 +94,12 @@ export class SimGroup {
     const isOver = (): boolean => host.incarnation !== incarnation;
     beginBoot({ host: host.name, storage, random, voters: this.#names }, (boot) => {
       if (isOver()) return;
-      if (!boot.ok) return this.#failed(host, boot.error);
+      if (!boot.ok) return this.#onFailure(host, boot.error);
       const identity = { group: GROUP, replica: host.index + 1 };
       const initialState = founder(this.#names.map((_, index) => index + 1));
       const opened: Completion<ReplicaOptions['log']> = (log) => {
         if (isOver()) return;
-        if (!log.ok) return this.#failed(host, log.error);
+        if (!log.ok) return this.#onFailure(host, log.error);
         const options = { host, random, storage, boot: boot.value, log: log.value };
         this.#start(options);
       };
@@ -151,7 +151,7 @@ export class SimGroup {
           digest: sha256,
           random,
           ...replicaOptions,
-          application: this.#watched(host, tampered),
+          application: this.#observedApplication(host, tampered),
           send: (peer, envelope) => this.#send(host, peer, envelope),
           onApplied: (index) => {
             if (member !== null) member.appliedIndex = index;
@@ -159,7 +159,7 @@ export class SimGroup {
           },
           onStatus: (status) => {
             if (member !== null) member.status = status;
-            this.#told(host, status);
+            this.#onStatus(host, status);
             hooks.onStatus(status);
           },
         });
@@ -209,7 +209,7 @@ export class SimGroup {
     host.send(`${peer}/replica`, dwcp.Envelope.encode(envelope).finish());
   }
 
-  #watched({ name, incarnation }: SimHost, application: Application): Application {
+  #observedApplication({ name, incarnation }: SimHost, application: Application): Application {
     return {
       execute: (command, index) => {
         this.log.executed(name, incarnation, index, command);
@@ -224,7 +224,7 @@ export class SimGroup {
     };
   }
 
-  #told(host: SimHost, { role, term, commitIndex, phase }: ReplicaStatus): void {
+  #onStatus(host: SimHost, { role, term, commitIndex, phase }: ReplicaStatus): void {
     if (role === 'leader') this.log.leads(host.name, term);
     this.log.committed(host.name, host.incarnation, commitIndex);
     this.#world.sometimes('a leader was elected', role === 'leader' && term > 1);
@@ -234,7 +234,7 @@ export class SimGroup {
   }
 
   /** A host restarts after a transient disk error and stays out of service with a corrupt log. */
-  #failed(host: SimHost, error: DwcpError): void {
+  #onFailure(host: SimHost, error: DwcpError): void {
     const isDamage = error.code === 'ERR_DWCP_CORRUPT';
     if (isDamage && !this.damaged.has(host)) {
       this.#world.violate('log-recovery', `${host.name} refuses its own log: ${error.message}`);
@@ -267,7 +267,7 @@ export function sha256(data: Uint8Array): string {
 export function digestOf(host: SimHost): SnapshotDigest {
   const inSlices: SnapshotDigest['inSlices'] = (parts, into, done) => {
     host.clock.setTimer(host.clock.nowUs() + HASHING_US, () => {
-      const data = joined(parts);
+      const data = concatBytes(parts);
       into?.set(data);
       done(sha256(data));
     });

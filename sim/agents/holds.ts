@@ -6,7 +6,7 @@ import type { SimHost } from '../world/host.ts';
 import type { SimAgents } from './agents.ts';
 
 /** Counted too, but each alone is too rare to demand of a short campaign. */
-const SURVIVED = {
+const SURVIVAL_PROBES = {
   cut: 'a held migration went on after a cut',
   source: 'a held migration went on after its source restarted',
   destination: 'a held migration went on after its destination restarted',
@@ -19,7 +19,7 @@ export const HOLD_PROBES: readonly string[] = [
   'a cutover was refused, and the migration stayed held',
 ];
 
-const LOOK_EVERY_US = 700_000;
+const POLL_INTERVAL_US = 700_000;
 /** How likely a look is to ask for the cutover, of a current copy and of any other. */
 const CUTOVER_PERCENT = { current: 20, other: 5 };
 const DISTURBANCES = ['destination', 'cut', 'source'] as const;
@@ -30,7 +30,7 @@ export class Holds {
   readonly #isHealed: () => boolean;
   readonly #random: LabelledStream;
   /** What each migration was last put through. */
-  readonly #disturbed = new Map<string, keyof typeof SURVIVED>();
+  readonly #disturbed = new Map<string, keyof typeof SURVIVAL_PROBES>();
   #disturbances = 0;
 
   constructor(agents: SimAgents, checker: HeldCopies, isHealed: () => boolean) {
@@ -38,7 +38,7 @@ export class Holds {
     this.#checker = checker;
     this.#isHealed = isHealed;
     this.#random = agents.world.random('holds/operator');
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   /** The options that make every second migration a held one. */
@@ -52,19 +52,19 @@ export class Holds {
   }
 
   /** The scenario cancels so often that few holds would last, so most are spared. */
-  spares(migrationId: string): boolean {
+  isExemptFromCancel(migrationId: string): boolean {
     return this.#checker.isNamedIn(migrationId) && this.#random.below(10) > 0;
   }
 
-  #lookLater(): void {
+  #schedulePoll(): void {
     const { world } = this.#agents;
-    world.schedule(world.nowUs + LOOK_EVERY_US, 'holds', 'operator', null, () => {
-      for (const host of world.hosts) this.#look(host);
-      this.#lookLater();
+    world.schedule(world.nowUs + POLL_INTERVAL_US, 'holds', 'operator', null, () => {
+      for (const host of world.hosts) this.#poll(host);
+      this.#schedulePoll();
     });
   }
 
-  #look(host: SimHost): void {
+  #poll(host: SimHost): void {
     const { world } = this.#agents;
     const statuses = [...(this.#agents.node(host)?.view.migrations.values() ?? [])];
     for (const { migrationId, side, to, hold, receipt } of statuses) {
@@ -77,7 +77,7 @@ export class Holds {
         this.#agents.node(world.hostNamed(to))?.view.isHolding(migrationId) === true;
       if (disturbance !== undefined && isCurrent) {
         world.sometimes('a held migration survived a cut or a restart');
-        world.sometimes(SURVIVED[disturbance]);
+        world.sometimes(SURVIVAL_PROBES[disturbance]);
       }
       const isOnTime = hold.isCuttingOver && hold.cutoverAt !== null && !this.#isHealed();
       world.sometimes('a held migration cut over at its time', isOnTime);

@@ -21,8 +21,8 @@ import { SimAgents } from './agents.ts';
 import { Holds } from './holds.ts';
 import type { MigrationInput, MigrationOptions } from './migration-options.ts';
 import { handleProcessFaults } from './process-faults.ts';
-import { slowDown, THROTTLED, tendQemus } from './qemu-chores.ts';
-import { judgeReceipt } from './receipts.ts';
+import { repairQemusAtMonitor, slowDown, THROTTLED } from './qemu-interventions.ts';
+import { checkReceipt } from './receipts.ts';
 import { SLOW, SLOW_EVERY, SlowMigrations } from './slow-migrations.ts';
 
 export const SLOTS: readonly {
@@ -37,7 +37,12 @@ export const SLOTS: readonly {
  * A world without planned faults makes one of these QEMU faults frequent. In other worlds, agent
  * crashes would mask most of their effects.
  */
-const FAVOURED: readonly QemuFault[] = ['silence', 'silence', 'destinationDeath', 'fullDisk'];
+const WEIGHTED_QEMU_FAULTS: readonly QemuFault[] = [
+  'silence',
+  'silence',
+  'destinationDeath',
+  'fullDisk',
+];
 const BAD_RECORD_PERMYRIAD = 300;
 /** Mostly `auto`, so that links choose their mode from the network path. */
 const POLICIES = ['auto', 'auto', 'internet', 'auto', 'hybrid', 'datacenter', 'auto'] as const;
@@ -54,7 +59,7 @@ const POSTCOPY_EVERY = 4;
 /** No pre-copy meets this limit. */
 const POSTCOPY = { allowPostcopy: true, maxDowntimeMs: 1, verify: 'off' } as const;
 /** Operators stop starting migrations this long after the faults are healed. */
-const MOVES_END_US = 8_000_000;
+const MIGRATIONS_END_US = 8_000_000;
 
 /** The state that the scenario's hooks share, per world. */
 export class MigrationRun {
@@ -82,8 +87,8 @@ export class MigrationRun {
   readonly #replacedUs: number[] = SLOTS.map(() => 0);
 
   constructor(world: World, options: MigrationOptions) {
-    const has = (label: string, wish: boolean | 'drawn' = false): boolean =>
-      wish === 'drawn' ? world.random(label).below(2) === 0 : wish;
+    const has = (label: string, setting: boolean | 'drawn' = false): boolean =>
+      setting === 'drawn' ? world.random(label).below(2) === 0 : setting;
     this.#hasDisk = has('local disk', options.hasDisk);
     this.#hasSharedRam = has('shared RAM', options.hasSharedRam);
     this.#hasPostcopy = !this.#hasDisk && options.hasPostcopy === true;
@@ -94,7 +99,9 @@ export class MigrationRun {
     const hasBadRecords = options.hasBadRecords && !isQemuOnly && records.below(3) === 0;
     const permyriad = hasBadRecords ? BAD_RECORD_PERMYRIAD : 0;
     const failsRecord = (): boolean => this.#healedUs === null && records.chance(permyriad);
-    const favoured = isQemuOnly && FAVOURED[world.random('favoured').below(FAVOURED.length)];
+    const favoured =
+      isQemuOnly &&
+      WEIGHTED_QEMU_FAULTS[world.random('favoured').below(WEIGHTED_QEMU_FAULTS.length)];
     const allowsQemuFault: AllowsFault = (fault) =>
       options.hasQemuFaults === true &&
       this.#healedUs === null &&
@@ -167,7 +174,7 @@ export class MigrationRun {
     this.#healedUs = nowUs;
     this.#world.schedule(nowUs + RESTART_AFTER_US, 'restart', 'operator', null, () => {
       for (const host of this.#world.hosts) {
-        if (this.agents.hurt.has(host)) this.agents.restart(host);
+        if (this.agents.hostsWithDiskErrors.has(host)) this.agents.restart(host);
       }
     });
     this.#claimLater();
@@ -179,7 +186,7 @@ export class MigrationRun {
     world.schedule(world.nowUs + CLAIM_EVERY_US, 'claim', 'operator', null, () => {
       for (const [vm, history] of this.agents.log.vms) {
         this.#slow.liftAgain(vm);
-        tendQemus(history, this.agents.processesOf(vm));
+        repairQemusAtMonitor(history, this.agents.processesOf(vm));
         const { lostBecause, last } = history;
         const [copy, ...others] = this.agents.processesOf(vm);
         if (lostBecause === null || copy === undefined || others.length > 0) continue;
@@ -193,7 +200,7 @@ export class MigrationRun {
           // If the copy may be outdated, the claim leaves it frozen and asks the operator to
           // choose.
           if (outcome.ok || outcome.error.hint?.includes('--resume-copy') !== true) return;
-          node.actor.tell({ ...claim, terms: { resumeCopy: true }, done: () => {} });
+          node.actor.tell({ ...claim, parameters: { resumeCopy: true }, done: () => {} });
         };
         node.actor.tell({ ...claim, done });
       }
@@ -202,7 +209,7 @@ export class MigrationRun {
   }
 
   get mayBegin(): boolean {
-    return this.#healedUs === null || this.#world.nowUs - this.#healedUs < MOVES_END_US;
+    return this.#healedUs === null || this.#world.nowUs - this.#healedUs < MIGRATIONS_END_US;
   }
 
   // ---- what operators ask -------------------------------------------------------------------------
@@ -256,7 +263,7 @@ export class MigrationRun {
             ...(mayPostcopy ? {} : this.#holds?.draw(`m${id}`, host)),
           },
           done: (outcome: Outcome<MigrationReceipt>) => {
-            judgeReceipt(this.#world, outcome);
+            checkReceipt(this.#world, outcome);
             answer(outcome);
           },
         });
@@ -264,7 +271,7 @@ export class MigrationRun {
       }
       case 'cancel':
         if (migrationId === null) return done('nothing to cancel');
-        if (this.#holds?.spares(migrationId)) return done('spared');
+        if (this.#holds?.isExemptFromCancel(migrationId)) return done('spared');
         node.actor.tell({ type: 'cancel', migrationId, done: answer });
         return;
       case 'limit':
@@ -352,7 +359,7 @@ export class MigrationRun {
       type: 'claim',
       guestName: vm,
       operator: 'ada',
-      terms: { from: owner },
+      parameters: { from: owner },
       done,
     });
     return true;

@@ -3,7 +3,7 @@ import type { MigrationReceipt } from '../../src/api.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import type { World } from '../world/world.ts';
 
-export function judgeReceipt(world: World, outcome: Outcome<MigrationReceipt>): void {
+export function checkReceipt(world: World, outcome: Outcome<MigrationReceipt>): void {
   const receipt = outcome.ok ? outcome.value : null;
   const code = outcome.ok ? null : outcome.error.code;
   const isQemu = receipt?.guest.startsWith('vm-q') ?? false;

@@ -51,10 +51,10 @@ function ownership<I, O>(
 /** A custom rule. `look` runs after every event and at the end, and returns the violation or null. */
 function invariant<I, O>(
   name: string,
-  look: (run: Run<I, O>) => string | null,
+  check: (run: Run<I, O>) => string | null,
 ): Checker<Run<I, O>> {
   const finding = (run: Run<I, O>): { message: string } | null => {
-    const message = look(run);
+    const message = check(run);
     return message === null ? null : { message };
   };
   return { name, onEvent: finding, audit: finding };

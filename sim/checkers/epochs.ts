@@ -10,7 +10,7 @@ export class Epochs {
   readonly #newest = new Map<string, number>();
   #finding: Finding | null = null;
 
-  look(): Finding | null {
+  check(): Finding | null {
     return this.#finding;
   }
 

@@ -19,7 +19,7 @@ export class GroupLog {
   readonly #leaders = new Map<number, string>();
   readonly #boots = new Map<string, Boot>();
 
-  look(): Finding | null {
+  check(): Finding | null {
     return this.#finding;
   }
 
@@ -27,10 +27,11 @@ export class GroupLog {
     const known = this.#commands.get(index);
     const bytes = Buffer.from(command).toString('latin1');
     if (known === undefined) this.#commands.set(index, bytes);
-    else if (known !== bytes) this.#found(`${member} executed another command at ${index}`);
-    const mine = this.#boot(member, bootCount);
-    if (index <= mine.executed) this.#found(`${member} executed ${index} after ${mine.executed}`);
-    mine.executed = index;
+    else if (known !== bytes) this.#recordFinding(`${member} executed another command at ${index}`);
+    const currentBoot = this.#boot(member, bootCount);
+    if (index <= currentBoot.executed)
+      this.#recordFinding(`${member} executed ${index} after ${currentBoot.executed}`);
+    currentBoot.executed = index;
     this.highestExecuted = Math.max(this.highestExecuted, index);
   }
 
@@ -42,15 +43,18 @@ export class GroupLog {
   leads(member: string, term: number): void {
     const known = this.#leaders.get(term);
     if (known === undefined) this.#leaders.set(term, member);
-    else if (known !== member) this.#found(`${known} and ${member} both lead in term ${term}`);
+    else if (known !== member)
+      this.#recordFinding(`${known} and ${member} both lead in term ${term}`);
   }
 
   committed(member: string, bootCount: number, commitIndex: number): void {
-    const mine = this.#boot(member, bootCount);
-    if (commitIndex < mine.commit) {
-      this.#found(`the commit of ${member} went from ${mine.commit} back to ${commitIndex}`);
+    const currentBoot = this.#boot(member, bootCount);
+    if (commitIndex < currentBoot.commit) {
+      this.#recordFinding(
+        `the commit of ${member} went from ${currentBoot.commit} back to ${commitIndex}`,
+      );
     }
-    mine.commit = commitIndex;
+    currentBoot.commit = commitIndex;
   }
 
   #boot(member: string, bootCount: number): Boot {
@@ -63,7 +67,7 @@ export class GroupLog {
     return known;
   }
 
-  #found(message: string): void {
+  #recordFinding(message: string): void {
     this.#finding ??= { message };
   }
 }

@@ -14,7 +14,7 @@ export class GuestWrites {
     this.#log = log;
   }
 
-  look(): Finding | null {
+  check(): Finding | null {
     const { starts, wrongLatePage } = this.#log;
     if (wrongLatePage !== null) return { message: wrongLatePage };
     for (; this.#seen < starts.length; this.#seen += 1) {

@@ -8,32 +8,32 @@ interface Hold {
 }
 
 export class HeldCopies {
-  readonly #held = new Map<string, Hold>();
+  readonly #holds = new Map<string, Hold>();
   #finding: string | null = null;
 
   asked(migrationId: string, source: SimHost, cutoverAt: number = Number.POSITIVE_INFINITY): void {
-    this.#held.set(migrationId, { source, cutoverAt });
+    this.#holds.set(migrationId, { source, cutoverAt });
   }
 
   released(migrationId: string): void {
-    this.#held.delete(migrationId);
+    this.#holds.delete(migrationId);
   }
 
   /** Whether `text` names a migration that must not switch over yet. */
   isNamedIn(text: string): boolean {
-    return text.split(/\W/).some((word) => this.#held.has(word));
+    return text.split(/\W/).some((word) => this.#holds.has(word));
   }
 
   applied(entry: VmOwnership | null): void {
     if (entry?.by.type !== 'migrated') return;
     const [migrationId = ''] = entry.by.migrationId.split('.');
-    if (!this.#held.has(migrationId)) return;
+    if (!this.#holds.has(migrationId)) return;
     this.#finding ??= `${entry.vm} switched over to ${entry.owner} while ${migrationId} was held`;
   }
 
   /** Call it after every event, because a fault may set the source's clock back again. */
-  look(): string | null {
-    for (const [migrationId, { source, cutoverAt }] of this.#held) {
+  check(): string | null {
+    for (const [migrationId, { source, cutoverAt }] of this.#holds) {
       if (source.clock.wallMs() >= cutoverAt) this.released(migrationId);
     }
     return this.#finding;

@@ -5,7 +5,7 @@
  */
 import type { ChunkName } from '../transport/bulk/frame.ts';
 import type { TransferObserver } from '../transport/bulk/sending.ts';
-import { TransferNotes, transferText } from './transfer-notes.ts';
+import { TransferRecords, transferText } from './transfer-records.ts';
 
 interface Transfer {
   /** For each page, the last chunk in which the receiver rejected it. */
@@ -13,17 +13,17 @@ interface Transfer {
   /** The newest sequence in which each page was read. */
   readonly built: Map<number, number>;
   readonly pagesOf: Map<number, readonly number[]>;
-  readonly landed: Map<number, number>;
+  readonly writtenSeqByPage: Map<number, number>;
 }
 
 export class Ledger implements TransferObserver {
   /** The first violation, or null. */
   finding: string | null = null;
-  readonly #transfers = new TransferNotes<Transfer>(() => ({
+  readonly #transfers = new TransferRecords<Transfer>(() => ({
     refused: new Map(),
     built: new Map(),
     pagesOf: new Map(),
-    landed: new Map(),
+    writtenSeqByPage: new Map(),
   }));
 
   begins(name: ChunkName): void {
@@ -35,8 +35,10 @@ export class Ledger implements TransferObserver {
    * destination. `copies` holds that page from the VM's other copies.
    */
   held(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
-    const isThere = copies.some((copy) => copy.every((byte, index) => byte === bytes[index]));
-    if (isThere || copies.length === 0) return;
+    const matchesSomeCopy = copies.some((copy) =>
+      copy.every((byte, index) => byte === bytes[index]),
+    );
+    if (matchesSomeCopy || copies.length === 0) return;
     this.finding ??= `page ${page} of ${vm} counts as held, and is not there as it is at the source`;
   }
 
@@ -60,34 +62,34 @@ export class Ledger implements TransferObserver {
     this.#transfers.of(name).refused.set(page, seq);
   }
 
-  landed(name: ChunkName, seq: number, page: number): void {
-    const { landed } = this.#transfers.of(name);
-    const before = landed.get(page) ?? 0;
+  onWritten(name: ChunkName, seq: number, page: number): void {
+    const { writtenSeqByPage } = this.#transfers.of(name);
+    const before = writtenSeqByPage.get(page) ?? 0;
     if (before >= seq)
-      this.#found(name, `page ${page} of chunk ${seq} landed over chunk ${before}`);
-    landed.set(page, seq);
+      this.#recordFinding(name, `page ${page} of chunk ${seq} landed over chunk ${before}`);
+    writtenSeqByPage.set(page, seq);
   }
 
   released(name: ChunkName, seq: number): void {
-    const { pagesOf, landed, refused } = this.#transfers.of(name);
+    const { pagesOf, writtenSeqByPage, refused } = this.#transfers.of(name);
     const missing = (pagesOf.get(seq) ?? []).find(
-      (page) => (landed.get(page) ?? 0) < seq && (refused.get(page) ?? 0) < seq,
+      (page) => (writtenSeqByPage.get(page) ?? 0) < seq && (refused.get(page) ?? 0) < seq,
     );
     pagesOf.delete(seq);
     if (missing === undefined) return;
-    this.#found(name, `chunk ${seq} was acknowledged and its page ${missing} did not land`);
+    this.#recordFinding(name, `chunk ${seq} was acknowledged and its page ${missing} did not land`);
   }
 
   batchAcked(name: ChunkName, stillQueued: ReadonlySet<number>): void {
-    const { built, landed } = this.#transfers.of(name);
+    const { built, writtenSeqByPage } = this.#transfers.of(name);
     for (const [page, seq] of built) {
-      if (landed.get(page) === seq || stillQueued.has(page)) continue;
-      const found = `page ${page} landed as of chunk ${landed.get(page) ?? 'none'}`;
-      return this.#found(name, `${found}, its last version is in chunk ${seq}`);
+      if (writtenSeqByPage.get(page) === seq || stillQueued.has(page)) continue;
+      const found = `page ${page} landed as of chunk ${writtenSeqByPage.get(page) ?? 'none'}`;
+      return this.#recordFinding(name, `${found}, its last version is in chunk ${seq}`);
     }
   }
 
-  #found(name: ChunkName, what: string): void {
+  #recordFinding(name: ChunkName, what: string): void {
     this.finding ??= `${transferText(name)}: ${what}`;
   }
 }

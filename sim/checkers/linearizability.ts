@@ -7,7 +7,7 @@
  */
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Model } from './models.ts';
-import { type Operation, type PlacedOperation, placed } from './operation.ts';
+import { type Operation, type PlacedOperation, placeOperations } from './operation.ts';
 import { checkRegister, type OrderConflict } from './register-zones.ts';
 import { RepeatingSearch } from './repeating-search.ts';
 
@@ -89,19 +89,19 @@ interface Frame<S, I, O> {
   readonly trail: number;
   /** The operation that led here. */
   readonly by: PlacedOperation<I, O> | null;
-  readonly moves: readonly Move<S, I, O>[];
+  readonly transitions: readonly Transition<S, I, O>[];
   next: number;
 }
 
-interface Move<S, I, O> {
+interface Transition<S, I, O> {
   readonly op: PlacedOperation<I, O>;
   readonly state: S;
 }
 
-const STEPS_PER_LOOK_AT_CLOCK = 256;
+const STEPS_PER_CLOCK_CHECK = 256;
 const QUICK_STEPS = 20_000;
 /** Limits on consecutive operations of unknown outcome, tried before the unlimited search. */
-const TRAILS = [1, 2, 3];
+const UNKNOWN_RUN_LIMITS = [1, 2, 3];
 
 class Search<S, I, O> {
   readonly #model: Model<S, I, O>;
@@ -122,7 +122,7 @@ class Search<S, I, O> {
   constructor(model: Model<S, I, O>, ops: readonly Operation<I, O>[], deadlineMs: number) {
     this.#model = model;
     this.#deadlineMs = deadlineMs;
-    const all = placed(ops.filter((op) => !saysNothing(model, op)));
+    const all = placeOperations(ops.filter((op) => !hasNoVisibleEffect(model, op)));
     const completed = all.filter(({ op }) => op.returnUs !== null);
     this.#returns = [...completed].sort((a, b) => a.returnAt - b.returnAt);
     this.#calls = [...completed].sort((a, b) => a.callAt - b.callAt);
@@ -150,7 +150,7 @@ class Search<S, I, O> {
    */
   #hasShortTrails(): boolean {
     if (this.#unknown.length === 0) return false;
-    return TRAILS.some((trailMax) => {
+    return UNKNOWN_RUN_LIMITS.some((trailMax) => {
       this.#tried.clear();
       return this.#search(QUICK_STEPS, trailMax) === 'linearizable';
     });
@@ -183,7 +183,9 @@ class Search<S, I, O> {
       used: [],
       trail: 0,
     };
-    const stack: Frame<S, I, O>[] = [{ ...root, by: null, moves: this.#moves(root), next: 0 }];
+    const stack: Frame<S, I, O>[] = [
+      { ...root, by: null, transitions: this.#transitions(root), next: 0 },
+    ];
     let deepest = 0;
     let longest: PlacedOperation<I, O>[] = [];
     for (let steps = 1; ; steps += 1) {
@@ -198,17 +200,17 @@ class Search<S, I, O> {
         longest = stack.slice(-64).flatMap(({ by }) => (by === null ? [] : [by]));
       }
       if (steps > stepsMax) return 'unknown';
-      if (steps % STEPS_PER_LOOK_AT_CLOCK === 0 && performance.now() > this.#deadlineMs) {
+      if (steps % STEPS_PER_CLOCK_CHECK === 0 && performance.now() > this.#deadlineMs) {
         return 'unknown';
       }
-      const move = frame.moves[frame.next];
+      const transition = frame.transitions[frame.next];
       frame.next += 1;
-      if (move === undefined) {
+      if (transition === undefined) {
         stack.pop();
         continue;
       }
-      if (this.#wasNoHelp(stack.at(-2), frame, move)) continue;
-      const child = this.#after(frame, move);
+      if (this.#wasNoHelp(stack.at(-2), frame, transition)) continue;
+      const child = this.#after(frame, transition);
       if (child !== null && child.trail <= trailMax) stack.push(child);
     }
   }
@@ -220,7 +222,7 @@ class Search<S, I, O> {
   #wasNoHelp(
     before: Frame<S, I, O> | undefined,
     { by }: Frame<S, I, O>,
-    { op, state }: Move<S, I, O>,
+    { op, state }: Transition<S, I, O>,
   ): boolean {
     if (before === undefined || by?.returnAt !== Number.POSITIVE_INFINITY) return false;
     const output = op.returnAt === Number.POSITIVE_INFINITY ? undefined : op.op.output;
@@ -229,15 +231,15 @@ class Search<S, I, O> {
   }
 
   /** Null when something at least as good was tried before. */
-  #after(frame: Frame<S, I, O>, { op, state }: Move<S, I, O>): Frame<S, I, O> | null {
+  #after(frame: Frame<S, I, O>, { op, state }: Transition<S, I, O>): Frame<S, I, O> | null {
     const stateKey = this.#model.key(state);
     let { first, ahead, used, trail } = frame;
     if (op.returnAt === Number.POSITIVE_INFINITY) {
-      used = inserted(used, op.id);
+      used = insertSorted(used, op.id);
       trail += 1;
     } else {
       trail = 0;
-      ahead = inserted(ahead, op.id);
+      ahead = insertSorted(ahead, op.id);
       for (let next = this.#returns[first]; next !== undefined; next = this.#returns[first]) {
         const { id } = next;
         if (!ahead.includes(id)) break;
@@ -253,20 +255,20 @@ class Search<S, I, O> {
     if (tried === undefined) this.#tried.set(key, [used]);
     else tried.push(used);
     const place = { state, stateKey, first, ahead, used, trail };
-    return { ...place, by: op, moves: this.#moves(place), next: 0 };
+    return { ...place, by: op, transitions: this.#transitions(place), next: 0 };
   }
 
   /** The possible next moves, likeliest first: any operation called before the first pending return. */
-  #moves(at: Omit<Frame<S, I, O>, 'by' | 'moves' | 'next'>): Move<S, I, O>[] {
+  #transitions(at: Omit<Frame<S, I, O>, 'by' | 'transitions' | 'next'>): Transition<S, I, O>[] {
     const wanted = this.#returns[at.first];
     if (wanted === undefined) return [];
     const model = this.#model;
-    const direct: Move<S, I, O>[] = [];
-    const helpful: Move<S, I, O>[] = [];
-    const others: Move<S, I, O>[] = [];
-    const sort = (move: Move<S, I, O>): void => {
-      const helps = model.step(move.state, wanted.op.input, wanted.op.output) !== null;
-      (helps ? helpful : others).push(move);
+    const immediate: Transition<S, I, O>[] = [];
+    const helpful: Transition<S, I, O>[] = [];
+    const others: Transition<S, I, O>[] = [];
+    const sort = (transition: Transition<S, I, O>): void => {
+      const helps = model.step(transition.state, wanted.op.input, wanted.op.output) !== null;
+      (helps ? helpful : others).push(transition);
     };
     for (let index = this.#openFrom[at.first] ?? 0; index < this.#calls.length; index += 1) {
       const op = this.#calls[index] as PlacedOperation<I, O>;
@@ -274,22 +276,22 @@ class Search<S, I, O> {
       if (op.returnAt < wanted.returnAt || at.ahead.includes(op.id)) continue;
       const next = model.step(at.state, op.op.input, op.op.output);
       if (next === null) continue;
-      const move = { op, state: next.state };
+      const transition = { op, state: next.state };
       // Linearizing a possible read-only operation now never rules out an order, so do not branch.
-      if (model.observes?.(op.op.input, op.op.output) === true) return [move];
-      if (op === wanted) direct.push(move);
-      else sort(move);
+      if (model.observes?.(op.op.input, op.op.output) === true) return [transition];
+      if (op === wanted) immediate.push(transition);
+      else sort(transition);
     }
-    for (const move of this.#unknownMoves(at, wanted)) sort(move);
-    return [...direct, ...helpful, ...others];
+    for (const transition of this.#unknownTransitions(at, wanted)) sort(transition);
+    return [...immediate, ...helpful, ...others];
   }
 
-  #unknownMoves(
-    at: Omit<Frame<S, I, O>, 'by' | 'moves' | 'next'>,
+  #unknownTransitions(
+    at: Omit<Frame<S, I, O>, 'by' | 'transitions' | 'next'>,
     wanted: PlacedOperation<I, O>,
-  ): readonly Move<S, I, O>[] {
+  ): readonly Transition<S, I, O>[] {
     const model = this.#model;
-    const moves: (Move<S, I, O> & { readonly stateKey: string })[] = [];
+    const transitions: (Transition<S, I, O> & { readonly stateKey: string })[] = [];
     const duplicates = new Set<string>();
     for (const op of this.#unknown) {
       if (op.callAt > wanted.returnAt) break;
@@ -299,17 +301,18 @@ class Search<S, I, O> {
       const next = model.step(at.state, op.op.input, undefined);
       if (next === null) continue;
       const stateKey = model.key(next.state);
-      if (stateKey !== at.stateKey) moves.push({ op, state: next.state, stateKey });
+      if (stateKey !== at.stateKey) transitions.push({ op, state: next.state, stateKey });
     }
     // If two operations reach the same state, use the narrower one and save the one that covers it
     // for later.
     const { covers } = model;
-    if (covers === undefined) return moves;
-    return moves.filter(
-      (move) =>
-        !moves.some(
+    if (covers === undefined) return transitions;
+    return transitions.filter(
+      (transition) =>
+        !transitions.some(
           (other) =>
-            other.stateKey === move.stateKey && covers(move.op.op.input, other.op.op.input),
+            other.stateKey === transition.stateKey &&
+            covers(transition.op.op.input, other.op.op.input),
         ),
     );
   }
@@ -332,14 +335,14 @@ class Search<S, I, O> {
 }
 
 /** True for an operation with an unknown outcome and no visible effect. */
-function saysNothing<S, I, O>(
+function hasNoVisibleEffect<S, I, O>(
   model: Model<S, I, O>,
   { returnUs, input }: Operation<I, O>,
 ): boolean {
   return returnUs === null && model.observes?.(input, undefined) === true;
 }
 
-function inserted(sorted: readonly number[], id: number): readonly number[] {
+function insertSorted(sorted: readonly number[], id: number): readonly number[] {
   const at = sorted.findIndex((other) => other > id);
   return at < 0 ? [...sorted, id] : [...sorted.slice(0, at), id, ...sorted.slice(at)];
 }

@@ -18,8 +18,8 @@ export class LogRecovery {
     if (durable === undefined || restored.damagedIndex !== null) return null;
     if (end.term > durable.term) return null;
     if (end.term === durable.term && end.index >= durable.index) return null;
-    const had = `${durable.index}:${durable.term}`;
-    return `the log of ${host} had ${had} on its disk, ends in ${end.index}:${end.term} and misses nothing`;
+    const durablePosition = `${durable.index}:${durable.term}`;
+    return `the log of ${host} had ${durablePosition} on its disk, ends in ${end.index}:${end.term} and misses nothing`;
   }
 
   /** Wraps a log to record which writes it reports as durable. */

@@ -23,22 +23,22 @@ export interface MigrationWatch {
 }
 
 export function migrationCheckers<I>(watchOf: (world: World) => MigrationWatch): Checker<Run<I>>[] {
-  const rule = (name: string, look: (watch: MigrationWatch) => string | null): Checker<Run<I>> =>
-    checkers.invariant(name, ({ world }) => look(watchOf(world)));
+  const rule = (name: string, check: (watch: MigrationWatch) => string | null): Checker<Run<I>> =>
+    checkers.invariant(name, ({ world }) => check(watchOf(world)));
   return [
-    rule('one-runner', ({ oneRunner }) => oneRunner.look()?.message ?? null),
-    rule('guest-writes', ({ guestWrites }) => guestWrites.look()?.message ?? null),
-    rule('held-copies', ({ heldCopies }) => heldCopies.look()),
-    rule('image-records', ({ imageRecords }) => imageRecords.look()),
+    rule('one-runner', ({ oneRunner }) => oneRunner.check()?.message ?? null),
+    rule('guest-writes', ({ guestWrites }) => guestWrites.check()?.message ?? null),
+    rule('held-copies', ({ heldCopies }) => heldCopies.check()),
+    rule('image-records', ({ imageRecords }) => imageRecords.check()),
     rule('devices-left', ({ agents }) => frozenTooEarly(agents.log)),
     rule(
       'needless-pause',
-      ({ agents, needlessPause }) => needlessPause?.look(agents.world.nowUs) ?? null,
+      ({ agents, needlessPause }) => needlessPause?.check(agents.world.nowUs) ?? null,
     ),
     rule('ledger', ({ agents }) => agents.ledger.finding),
-    rule('landings', ({ agents }) => agents.landings.look()?.message ?? null),
-    rule('nonces', ({ agents }) => agents.nonces.look()?.message ?? null),
-    rule('mode-changes', ({ agents }) => agents.modeChanges.look()?.message ?? null),
+    rule('landings', ({ agents }) => agents.pageWrites.check()?.message ?? null),
+    rule('nonces', ({ agents }) => agents.nonces.check()?.message ?? null),
+    rule('mode-changes', ({ agents }) => agents.modeChanges.check()?.message ?? null),
     checkers.ownership(({ world }) => watchOf(world).agents.log.intervals),
   ];
 }

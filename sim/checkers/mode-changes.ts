@@ -26,10 +26,10 @@ export class ModeChanges {
     this.#links.set(link, recent);
     const { minStayMs, maxPerMinute } = this.#limits;
     if (before !== undefined && nowUs - before < minStayMs * 1000) {
-      this.#found(`${link} changed its mode after ${nowUs - before} us`);
+      this.#recordFinding(`${link} changed its mode after ${nowUs - before} us`);
     }
     if (recent.length > maxPerMinute) {
-      this.#found(`${link} changed its mode ${recent.length} times in a minute`);
+      this.#recordFinding(`${link} changed its mode ${recent.length} times in a minute`);
     }
   }
 
@@ -40,11 +40,11 @@ export class ModeChanges {
     }
   }
 
-  look(): Finding | null {
+  check(): Finding | null {
     return this.#finding;
   }
 
-  #found(message: string): void {
+  #recordFinding(message: string): void {
     this.#finding ??= { message };
   }
 }

@@ -68,7 +68,7 @@ const casRegister: Model<unknown, CasRegisterInput, unknown> = {
   key: keyOf,
   observes: (input, output) => input.op === 'read' || (input.op === 'cas' && output === false),
   covers: (wide, narrow) =>
-    wide.op === 'write' && narrow.op === 'cas' && same(wide.value, narrow.value),
+    wide.op === 'write' && narrow.op === 'cas' && isSameValue(wide.value, narrow.value),
   asRegister: (input) => (input.op === 'cas' ? null : input),
 };
 
@@ -87,7 +87,7 @@ const kv: Model<unknown, KvInput, unknown> = {
   covers: (wide, narrow) =>
     narrow.op === 'cas' &&
     (wide.op === 'put' || wide.op === 'delete') &&
-    same(wide.op === 'put' ? wide.value : null, narrow.value),
+    isSameValue(wide.op === 'put' ? wide.value : null, narrow.value),
   observes: (input, output) => input.op === 'get' || (input.op === 'cas' && output === false),
   asRegister: (input) => {
     if (input.op === 'get') return { op: 'read' };
@@ -108,15 +108,16 @@ function stepRegister(
   input: { readonly op: string; readonly expect?: unknown; readonly value?: unknown },
   output: unknown,
 ): { readonly state: unknown } | null {
-  if (input.op === 'read') return output === undefined || same(state, output) ? { state } : null;
+  if (input.op === 'read')
+    return output === undefined || isSameValue(state, output) ? { state } : null;
   if (input.op === 'write') return { state: input.value };
-  const swaps = same(state, input.expect);
+  const swaps = isSameValue(state, input.expect);
   if (output !== undefined && output !== swaps) return null;
   return { state: swaps ? input.value : state };
 }
 
 /** Treats undefined and null as equal. */
-function same(a: unknown, b: unknown): boolean {
+function isSameValue(a: unknown, b: unknown): boolean {
   return a === b || keyOf(a) === keyOf(b);
 }
 

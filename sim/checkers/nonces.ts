@@ -3,7 +3,7 @@
  * and reconnects. Each key must encrypt for one direction of one session, and a resent frame must
  * equal the frame first encrypted with its nonce.
  */
-import type { Seal, SealObserver } from '../transport/bulk/seal.ts';
+import type { EncryptionObserver, EncryptionStamp } from '../transport/bulk/encryption.ts';
 import type { Finding } from '../world/violation.ts';
 
 /**
@@ -12,39 +12,39 @@ import type { Finding } from '../world/violation.ts';
  */
 interface Key {
   readonly by: string;
-  readonly sealed: Map<number, number | null>;
+  readonly tagsByNonce: Map<number, number | null>;
 }
 
 const LANES_MAX = 8;
 
-export class Nonces implements SealObserver {
+export class Nonces implements EncryptionObserver {
   readonly #keys = new Map<string, Map<number, Key>>();
   #finding: Finding | null = null;
 
-  sealed(by: string, seal: Seal, tag: number | null): void {
-    const { generation, lane, counter } = seal;
-    const key = this.#keyOf(by, seal);
+  onEncrypted(by: string, stamp: EncryptionStamp, tag: number | null): void {
+    const { generation, lane, counter } = stamp;
+    const key = this.#keyOf(by, stamp);
     const nonce = counter * LANES_MAX + lane;
-    if (key.by !== by) this.#found(`${by} seals with the key of ${key.by}`);
-    if (key.sealed.has(nonce)) {
-      this.#found(`${by} seals twice as ${lane}/${counter} under its key ${generation}`);
+    if (key.by !== by) this.#recordFinding(`${by} seals with the key of ${key.by}`);
+    if (key.tagsByNonce.has(nonce)) {
+      this.#recordFinding(`${by} seals twice as ${lane}/${counter} under its key ${generation}`);
     }
-    key.sealed.set(nonce, tag);
+    key.tagsByNonce.set(nonce, tag);
   }
 
-  sent(seal: Seal, tag: number): void {
-    const { generation, lane, counter } = seal;
-    const key = this.#keyOf('nobody', seal);
-    if (key.sealed.get(counter * LANES_MAX + lane) === tag) return;
+  sent(stamp: EncryptionStamp, tag: number): void {
+    const { generation, lane, counter } = stamp;
+    const key = this.#keyOf('nobody', stamp);
+    if (key.tagsByNonce.get(counter * LANES_MAX + lane) === tag) return;
     const what = `${lane}/${counter} under key ${generation}`;
-    this.#found(`${key.by} sent as ${what} another chunk than it sealed so`);
+    this.#recordFinding(`${key.by} sent as ${what} another chunk than it sealed so`);
   }
 
-  look(): Finding | null {
+  check(): Finding | null {
     return this.#finding;
   }
 
-  #keyOf(by: string, { secret, generation }: Seal): Key {
+  #keyOf(by: string, { secret, generation }: EncryptionStamp): Key {
     let generations = this.#keys.get(secret);
     if (generations === undefined) {
       generations = new Map();
@@ -52,13 +52,13 @@ export class Nonces implements SealObserver {
     }
     let key = generations.get(generation);
     if (key === undefined) {
-      key = { by, sealed: new Map() };
+      key = { by, tagsByNonce: new Map() };
       generations.set(generation, key);
     }
     return key;
   }
 
-  #found(message: string): void {
+  #recordFinding(message: string): void {
     this.#finding ??= { message };
   }
 }

@@ -13,7 +13,7 @@ export class OneRunner {
     this.#log = log;
   }
 
-  look(): Finding | null {
+  check(): Finding | null {
     const { starts } = this.#log;
     for (; this.#seen < starts.length; this.#seen += 1) {
       const start = starts[this.#seen];

@@ -26,7 +26,7 @@ export interface PlacedOperation<I, O> {
 }
 
 /** Sorts calls before returns of the same instant, so that such operations count as concurrent. */
-export function placed<I, O>(ops: readonly Operation<I, O>[]): PlacedOperation<I, O>[] {
+export function placeOperations<I, O>(ops: readonly Operation<I, O>[]): PlacedOperation<I, O>[] {
   const all = ops.map((op, id) => ({
     id,
     op,

@@ -25,9 +25,9 @@ export interface OwnershipOutput {
 interface State {
   readonly owner: string;
   readonly epoch: number;
-  readonly moving: { readonly id: string; readonly to: string } | null;
+  readonly migrating: { readonly id: string; readonly to: string } | null;
   /** The cause of this epoch: a migration's id or an operator's name. */
-  readonly movedBy: string | null;
+  readonly migratedBy: string | null;
   readonly claimedBy: string | null;
   /** The last sixteen migrations aborted in this epoch. */
   readonly dead: readonly string[];
@@ -66,41 +66,48 @@ function command(state: State | null, asked: VmCommand): Step {
   }
 }
 
-type Of<T> = Extract<VmCommand, { readonly type: T }>;
+type CommandOfType<T> = Extract<VmCommand, { readonly type: T }>;
 
-function prepare(state: State, { migrationId: id, from, to, epoch }: Of<'prepare'>): Step {
-  if (state.dead.includes(id) || state.movedBy === id) return no(state, 'migrationDecided');
+function prepare(
+  state: State,
+  { migrationId: id, from, to, epoch }: CommandOfType<'prepare'>,
+): Step {
+  if (state.dead.includes(id) || state.migratedBy === id) return no(state, 'migrationDecided');
   if (state.owner !== from) return no(state, 'otherOwner');
   if (state.epoch !== epoch) return no(state, 'otherEpoch');
   if (from === to) return no(state, 'sameHost');
-  if (state.moving === null) return { next: { ...state, moving: { id, to } }, refused: null };
-  const isRepeated = state.moving.id === id && state.moving.to === to;
+  if (state.migrating === null) return { next: { ...state, migrating: { id, to } }, refused: null };
+  const isRepeated = state.migrating.id === id && state.migrating.to === to;
   return isRepeated ? kept(state) : no(state, 'migrationPrepared');
 }
 
-function commit(state: State, { migrationId: id, host, epoch }: Of<'commit'>): Step {
-  if (state.movedBy === id && state.epoch === epoch + 1) {
+function commit(state: State, { migrationId: id, host, epoch }: CommandOfType<'commit'>): Step {
+  if (state.migratedBy === id && state.epoch === epoch + 1) {
     return state.owner === host ? kept(state) : no(state, 'notDestination');
   }
   if (state.epoch !== epoch) return no(state, 'otherEpoch');
   if (state.dead.includes(id)) return no(state, 'migrationDecided');
-  if (state.moving?.id !== id) return no(state, 'otherMigration');
-  if (state.moving.to !== host) return no(state, 'notDestination');
-  return { next: { ...fresh(host, epoch + 1), movedBy: id }, refused: null };
+  if (state.migrating?.id !== id) return no(state, 'otherMigration');
+  if (state.migrating.to !== host) return no(state, 'notDestination');
+  return { next: { ...fresh(host, epoch + 1), migratedBy: id }, refused: null };
 }
 
-function abort(state: State, { migrationId: id, host, epoch }: Of<'abort'>): Step {
-  if (state.movedBy === id) return no(state, 'migrationDecided');
+function abort(state: State, { migrationId: id, host, epoch }: CommandOfType<'abort'>): Step {
+  if (state.migratedBy === id) return no(state, 'migrationDecided');
   if (state.epoch !== epoch) return no(state, 'otherEpoch');
   if (state.dead.includes(id)) return kept(state);
-  const { moving, owner } = state;
-  const isOfIt = moving === null ? host === owner : moving.id === id;
-  if (!isOfIt) return no(state, 'otherMigration');
-  if (moving !== null && host !== owner && host !== moving.to) return no(state, 'notDestination');
-  return { next: { ...state, moving: null, dead: [...state.dead, id].slice(-16) }, refused: null };
+  const { migrating, owner } = state;
+  const matchesOwnerOrMigration = migrating === null ? host === owner : migrating.id === id;
+  if (!matchesOwnerOrMigration) return no(state, 'otherMigration');
+  if (migrating !== null && host !== owner && host !== migrating.to)
+    return no(state, 'notDestination');
+  return {
+    next: { ...state, migrating: null, dead: [...state.dead, id].slice(-16) },
+    refused: null,
+  };
 }
 
-function claim(state: State, { host, epoch, operator }: Of<'claim'>): Step {
+function claim(state: State, { host, epoch, operator }: CommandOfType<'claim'>): Step {
   const isRepeated =
     state.claimedBy === operator && state.epoch === epoch + 1 && state.owner === host;
   if (isRepeated) return kept(state);
@@ -110,7 +117,7 @@ function claim(state: State, { host, epoch, operator }: Of<'claim'>): Step {
 }
 
 function fresh(owner: string, epoch: number): State {
-  return { owner, epoch, moving: null, movedBy: null, claimedBy: null, dead: [] };
+  return { owner, epoch, migrating: null, migratedBy: null, claimedBy: null, dead: [] };
 }
 
 function kept(state: State | null): Step {
@@ -126,7 +133,7 @@ function answerOf(state: State | null, refused: string | null): OwnershipOutput 
     refused,
     owner: state?.owner ?? null,
     epoch: state?.epoch ?? null,
-    migrationId: state?.moving?.id ?? null,
+    migrationId: state?.migrating?.id ?? null,
   };
 }
 

@@ -33,16 +33,16 @@ export function checkOwnership(intervals: readonly RunInterval[]): OwnershipResu
   }
   for (const [vm, runs] of byVm) {
     runs.sort((a, b) => a.fromUs - b.fromUs || endOf(a) - endOf(b));
-    const witness = firstConflict(vm, runs);
-    if (witness !== null) return { verdict: 'violation', witness };
+    const conflict = firstConflict(vm, runs);
+    if (conflict !== null) return { verdict: 'violation', witness: conflict };
   }
   return { verdict: 'ok' };
 }
 
-type Witness = NonNullable<OwnershipResult['witness']>;
+type Counterexample = NonNullable<OwnershipResult['witness']>;
 
 /** `runs` is sorted by start, so each is compared with the earlier run that ends last. */
-function firstConflict(vm: string, runs: readonly RunInterval[]): Witness | null {
+function firstConflict(vm: string, runs: readonly RunInterval[]): Counterexample | null {
   const owners = new Map<number, RunInterval>();
   let latest: RunInterval | null = null;
   let newest: RunInterval | null = null;

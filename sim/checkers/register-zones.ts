@@ -6,7 +6,7 @@
  * spans.
  */
 import { keyOf, type Model } from './models.ts';
-import { type Operation, type PlacedOperation, placed } from './operation.ts';
+import { type Operation, type PlacedOperation, placeOperations } from './operation.ts';
 
 /** The operation that fits no order, and the operations that block or precede it. */
 export interface OrderConflict {
@@ -41,7 +41,7 @@ export function checkRegister<S, I, O>(
   const initial = { client: 'initial state', callUs: 0, returnUs: 0, input: null, output: null };
   const before = { at: -1, op: initial };
   clusters.set(initialKey, { firstReturn: before, lastCall: before, writtenAt: -1 });
-  for (const each of placed(ops)) {
+  for (const each of placeOperations(ops)) {
     const register = model.asRegister?.(each.op.input) ?? null;
     if (register === null) return null;
     if (register.op === 'read') {

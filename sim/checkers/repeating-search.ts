@@ -22,7 +22,7 @@ const SLOTS_MAX = 30;
 /** An object with more states than this is left to the exact search. */
 const STATES_MAX = 1_000;
 const CONFIGURATIONS_MAX = 200_000;
-const STEPS_PER_LOOK_AT_CLOCK = 1_024;
+const STEPS_PER_CLOCK_CHECK = 1_024;
 const NO_STATE = -1;
 const NOT_TRIED = -2;
 const ANYTHING = -1;
@@ -37,7 +37,7 @@ interface Slotted {
   readonly observes: boolean;
 }
 
-interface Reach {
+interface ReachableState {
   readonly state: number;
   readonly cost: number;
 }
@@ -57,9 +57,9 @@ export class RepeatingSearch<S, I, O> {
   readonly #values: S[] = [];
   /** The next state, by state and then by kind. */
   readonly #steps: number[][] = [];
-  #reaches: (readonly Reach[] | undefined)[] = [];
+  #reaches: (readonly ReachableState[] | undefined)[] = [];
   #reachKinds = 0;
-  #looks = 0;
+  #stepCount = 0;
 
   constructor(
     model: Model<S, I, O>,
@@ -153,11 +153,11 @@ export class RepeatingSearch<S, I, O> {
       const reaches = this.#reachesOf(state, wanted.returnAt, group);
       if (reaches === null) return null;
       for (const { bit, kind } of pending) {
-        const direct = this.#step(state, kind);
-        if (direct >= 0) reachable(this.#keyOf(bits | bit, direct), cost);
+        const immediateState = this.#step(state, kind);
+        if (immediateState >= 0) reachable(this.#keyOf(bits | bit, immediateState), cost);
         for (const reach of reaches) {
           const after = this.#step(reach.state, kind);
-          if (after < 0 || after === direct || cost + reach.cost > supply) continue;
+          if (after < 0 || after === immediateState || cost + reach.cost > supply) continue;
           reachable(this.#keyOf(bits | bit, after), cost + reach.cost);
         }
       }
@@ -166,7 +166,7 @@ export class RepeatingSearch<S, I, O> {
   }
 
   /** The states that unknown operations alone reach from `state`, each with the fewest operations of `group` needed. */
-  #reachesOf(state: number, beforeAt: number, group: number): readonly Reach[] | null {
+  #reachesOf(state: number, beforeAt: number, group: number): readonly ReachableState[] | null {
     let kinds = this.#reachKinds;
     while ((this.#unknownKinds[kinds]?.callAt ?? Number.POSITIVE_INFINITY) < beforeAt) kinds += 1;
     if (kinds !== this.#reachKinds) {
@@ -251,8 +251,8 @@ export class RepeatingSearch<S, I, O> {
   }
 
   #isLate(): boolean {
-    this.#looks += 1;
-    return this.#looks % STEPS_PER_LOOK_AT_CLOCK === 0 && performance.now() > this.#deadlineMs;
+    this.#stepCount += 1;
+    return this.#stepCount % STEPS_PER_CLOCK_CHECK === 0 && performance.now() > this.#deadlineMs;
   }
 
   /** The operations by return, each with a bit that is unique while open; null when too many are open. */

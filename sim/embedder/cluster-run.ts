@@ -1,7 +1,7 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
 import { NodeAssembly } from '../../src/actors/assembly/assembly.ts';
 import type { HostIdentity } from '../../src/actors/assembly/host-identity.ts';
-import { whenListed } from '../../src/actors/assembly/recovered-view.ts';
+import { whenRecoveryListed } from '../../src/actors/assembly/recovered-view.ts';
 import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
@@ -29,7 +29,7 @@ import { ClusterGuests } from './guests.ts';
 import { Machines } from './machines.ts';
 import { Observer } from './observer.ts';
 import type { ClusterScenario } from './options.ts';
-import { isCausedByStop, refuseUnstarted } from './outcomes.ts';
+import { isCausedByStop, rejectLazyResult } from './outcomes.ts';
 import { Requests } from './requests.ts';
 import { Settling } from './settling.ts';
 import { SimStateStore } from './state-store.ts';
@@ -87,7 +87,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       onStarted: (host, spawned, bulk) => {
         this.#requests.watch(host, spawned);
         this.#guests.started(host, spawned);
-        whenListed(spawned.view, host.clock, () => this.#startNode(host, spawned, bulk));
+        whenRecoveryListed(spawned.view, host.clock, () => this.#startNode(host, spawned, bulk));
       },
       onExit: (host, error) => this.#exited(host, error),
     });
@@ -109,21 +109,21 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
       host.whenCrashed(() => void this.#started.delete(host));
     }
     world.schedule(timing.setUpUs, 'phase', 'agents', null, () => this.#endSetUp());
-    const parts = {
+    const dependencies = {
       machines: this.machines,
       loop: () => this.loop,
       nodes: (): readonly DwcpNode[] => world.hosts.flatMap((host) => this.node(host) ?? []),
     };
-    const observer = new Observer(options, { ...parts, world });
+    const observer = new Observer(options, { ...dependencies, world });
     this.#observer = observer;
     const { settled } = options;
     this.settling = new Settling(options, timing, {
-      ...parts,
+      ...dependencies,
       agents,
       observer,
       coverage: this.coverage,
       requests: this.#requests,
-      settled: settled && (() => settled(parts.nodes(), observer.fakes)),
+      settled: settled && (() => settled(dependencies.nodes(), observer.fakes)),
       haveAgentsReturned: () => this.#busy.size === 0,
     });
     options.onRun?.(this);
@@ -170,7 +170,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
         if (this.#options.tolerateExceptions !== true) this.loop.fail('exception', error);
       },
       callWatcher: {
-        begun: this.#observer.watchCalls(host),
+        onBegin: this.#observer.watchCalls(host),
         failed: (error) => {
           if (host.incarnation === incarnation) this.coverage.countError(error);
         },
@@ -209,7 +209,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
         const random = (): number => randomFraction(process);
         const files = this.loop.files.promisesOf(host);
         const context = { sleep, random, signal, files, fakes: this.#observer.fakes };
-        refuseUnstarted('agent', await this.#options.agent(node, context));
+        rejectLazyResult('agent', await this.#options.agent(node, context));
       } catch (error) {
         if (!(signal.aborted && isCausedByStop(error))) this.loop.fail('agent', error);
       }
@@ -247,7 +247,9 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const started = this.#started.get(host);
     const isRemoved = this.#requests.removed.has(host.name);
     const mayRestart =
-      started === undefined || agents.hurt.has(host) || error instanceof RestartNeeded;
+      started === undefined ||
+      agents.hostsWithDiskErrors.has(host) ||
+      error instanceof RestartNeeded;
     started?.node.halt(error);
     if (error.code === 'ERR_DWCP_CORRUPT') this.settling.damaged(host, error);
     if (isRemoved && error.code === 'ERR_DWCP_CONFIG') this.settling.stopped(host);

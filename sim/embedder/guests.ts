@@ -4,7 +4,7 @@ import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
 import type { VmPorts } from '../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { bootGuest } from '../agents/boot-guest.ts';
 import { NO_VM_PORTS } from '../agents/no-vm-ports.ts';
@@ -25,7 +25,7 @@ export class ClusterGuests {
 
   /** Call it for every new node. A host's first node starts the initial VMs. */
   started(host: SimHost, node: SpawnedNode): void {
-    this.#noteRecords(node);
+    this.#trackGuestRecords(node);
     if (host.incarnation > 1) return;
     for (const name of this.#initial[host.name] ?? []) {
       node.adoption.adopt({ name, open: (done) => this.#boot(host, name, done) }, () => {});
@@ -33,7 +33,7 @@ export class ClusterGuests {
   }
 
   /** A node lists a VM that it is starting before the record is on disk, and that write may fail. */
-  #noteRecords({ view, adoption }: SpawnedNode): void {
+  #trackGuestRecords({ view, adoption }: SpawnedNode): void {
     const starting = new Set<string>();
     const recorded = (vm: string): void => {
       const history = this.#agents.log.vm(vm);
@@ -76,7 +76,7 @@ export class ClusterGuests {
       if ('domain' in handle || handle.kind !== 'memory') throw unsupported(name);
       handle.check?.();
     };
-    const open = (): Promise<Guest> => promised((done) => this.#boot(host, name, done));
+    const open = (): Promise<Guest> => toPromise((done) => this.#boot(host, name, done));
     return { kind: 'memory', name, check, open };
   }
 

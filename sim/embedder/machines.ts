@@ -8,7 +8,7 @@ import type { SimHost } from '../world/host.ts';
 
 /** A service manager kills an agent that takes longer to shut down. */
 const STOP_LIMIT_US = 5_000_000;
-const STOP_LOOK_US = 50_000;
+const STOP_POLL_US = 50_000;
 const RESTART_US = 1_000_000;
 const REBOOT_US = 15_000_000;
 
@@ -76,15 +76,15 @@ export class Machines {
     const { incarnation } = host;
     const hasEnded = this.#shutDown(host);
     const limitUs = world.nowUs + STOP_LIMIT_US;
-    const look = (): void => {
+    const poll = (): void => {
       if (host.incarnation === incarnation) {
-        if (!hasEnded() && world.nowUs < limitUs) return this.#after(STOP_LOOK_US, host, look);
+        if (!hasEnded() && world.nowUs < limitUs) return this.#after(STOP_POLL_US, host, poll);
         host.crash('exit');
       }
       end();
       done();
     };
-    this.#after(STOP_LOOK_US, host, look);
+    this.#after(STOP_POLL_US, host, poll);
   }
 
   /** Starts an agent again that has ended with an error. */

@@ -2,7 +2,7 @@
 
 import type { DwcpNode } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept } from '../../src/util/input/form.ts';
+import { validateInput } from '../../src/util/input/validator.ts';
 import type { CallWatcher } from '../../src/util/open-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
 import { after } from '../event-loop/timers.ts';
@@ -10,11 +10,11 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { Machines } from './machines.ts';
 import { type ClusterScenario, hostName, type SimulatedCluster } from './options.ts';
-import { isAbort, refuseUnstarted } from './outcomes.ts';
+import { isAbort, rejectLazyResult } from './outcomes.ts';
 
 const ASYNC_INVARIANT_EVERY_MS = 100;
 
-interface ObserverParts {
+interface ObserverDependencies {
   readonly world: World;
   readonly machines: Machines;
   readonly loop: () => SimEventLoop;
@@ -28,17 +28,17 @@ export class Observer<Fakes> {
   /** An `async` invariant may get no answers from the nodes. */
   hasInvariantHeld = false;
   readonly #scenario: ClusterScenario<Fakes>;
-  readonly #parts: ObserverParts;
+  readonly #dependencies: ObserverDependencies;
   readonly #faultsEnded = new AbortController();
   readonly #cluster: SimulatedCluster;
   #isInvariantDue = false;
 
-  constructor(scenario: ClusterScenario<Fakes>, parts: ObserverParts) {
+  constructor(scenario: ClusterScenario<Fakes>, dependencies: ObserverDependencies) {
     this.#scenario = scenario;
-    this.#parts = parts;
-    const { world, machines, nodes } = parts;
+    this.#dependencies = dependencies;
+    const { world, machines, nodes } = dependencies;
     const named = (name: string): SimHost =>
-      world.hostNamed(accept(hostName(world.hosts.length), 'the host', name));
+      world.hostNamed(validateInput(hostName(world.hosts.length), 'the host', name));
     // The caller may be a fake on the very host that is hit, so the hit is an event of its own.
     const soon = (what: string, { name }: SimHost, run: () => void): void =>
       void world.schedule(world.nowUs, what, name, null, run);
@@ -47,7 +47,7 @@ export class Observer<Fakes> {
       signal: this.#faultsEnded.signal,
       kill: (name) => {
         const host = named(name);
-        if (parts.loop().isObserving()) machines.kill(host);
+        if (dependencies.loop().isObserving()) machines.kill(host);
         else soon('kill', host, () => machines.kill(host));
       },
       restart: async (name) => {
@@ -73,10 +73,10 @@ export class Observer<Fakes> {
     this.#isInvariantDue = true;
     const { operator } = this.#scenario;
     if (operator === undefined) return;
-    const { world, loop } = this.#parts;
+    const { world, loop } = this.#dependencies;
     const run = async (): Promise<void> => {
       try {
-        refuseUnstarted('operator', await operator(this.#cluster, this.fakes));
+        rejectLazyResult('operator', await operator(this.#cluster, this.fakes));
       } catch (error) {
         const { aborted } = this.#cluster.signal;
         if (!(aborted && isAbort(error))) loop().fail('operator', error);
@@ -96,7 +96,7 @@ export class Observer<Fakes> {
    * A crash ends the callers on its own host. The observer lives on, so its calls on that host's node
    * must fail, as those of a real operator would.
    */
-  watchCalls(host: SimHost): CallWatcher['begun'] {
+  watchCalls(host: SimHost): CallWatcher['onBegin'] {
     const { incarnation } = host;
     const open: ((error: DwcpError) => void)[] = [];
     const isDown = (): DwcpError =>
@@ -107,7 +107,7 @@ export class Observer<Fakes> {
       for (const fail of open.splice(0)) fail(isDown());
     });
     return (fail) => {
-      if (!this.#parts.loop().isObserving()) return;
+      if (!this.#dependencies.loop().isObserving()) return;
       if (host.incarnation === incarnation) open.push(fail);
       else fail(isDown());
     };
@@ -119,12 +119,12 @@ export class Observer<Fakes> {
       if (!(this.fakes instanceof Promise)) return;
       throw new DwcpError('ERR_DWCP_USAGE', 'setUp returned a promise, but must be synchronous');
     } catch (error) {
-      this.#parts.loop().fail('set-up', error);
+      this.#dependencies.loop().fail('set-up', error);
     }
   }
 
   async #untilStarted(host: SimHost): Promise<void> {
-    const { machines, nodes, loop } = this.#parts;
+    const { machines, nodes, loop } = this.#dependencies;
     const isAway = (): boolean => machines.down('lost', 'killed').includes(host);
     while (!isAway() && !nodes().some(({ id }) => id === host.name)) {
       await loop().timers.wait(after(10), undefined);
@@ -132,22 +132,22 @@ export class Observer<Fakes> {
   }
 
   #afterEvent(): null {
-    if (this.#isInvariantDue) this.#parts.loop().observe(this.#checkInvariant);
+    if (this.#isInvariantDue) this.#dependencies.loop().observe(this.#checkInvariant);
     return null;
   }
 
   readonly #checkInvariant = (): void => {
     try {
-      const answer = this.#scenario.invariant?.(this.#parts.nodes(), this.fakes);
+      const answer = this.#scenario.invariant?.(this.#dependencies.nodes(), this.fakes);
       if (answer instanceof Promise) void this.#awaitInvariant(answer);
       else this.#judge(answer);
     } catch (error) {
-      this.#parts.loop().fail('invariant', error);
+      this.#dependencies.loop().fail('invariant', error);
     }
   };
 
   async #awaitInvariant(answer: Promise<unknown>): Promise<void> {
-    const loop = this.#parts.loop();
+    const loop = this.#dependencies.loop();
     this.#isInvariantDue = false;
     try {
       this.#judge(await answer);
@@ -162,7 +162,8 @@ export class Observer<Fakes> {
   }
 
   #judge(answer: unknown): void {
-    if (answer === false) this.#parts.world.violate('invariant', 'the invariant returned false');
+    if (answer === false)
+      this.#dependencies.world.violate('invariant', 'the invariant returned false');
     else this.hasInvariantHeld = true;
   }
 }

@@ -4,9 +4,15 @@ import { FENCING } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
 import type { Fencing } from '../../src/ports/vms.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { accept, callable, type Form, listOf, record } from '../../src/util/input/form.ts';
 import { guestName } from '../../src/util/input/name.ts';
-import { flag, whole, word } from '../../src/util/input/number.ts';
+import { flag, integerInRange, keyword } from '../../src/util/input/number.ts';
+import {
+  callable,
+  listOf,
+  record,
+  type Validator,
+  validateInput,
+} from '../../src/util/input/validator.ts';
 import { checkFaults } from '../replay.ts';
 import type { FaultPlan } from '../world/fault-plan.ts';
 import type { Timing } from '../world/scenario.ts';
@@ -129,15 +135,15 @@ export interface AgentContext {
   readonly signal: AbortSignal;
 }
 
-const OPTION = word([
+const OPTION = keyword([
   ...['hosts', 'seed', 'plan', 'guests', 'actors'],
   ...['agent', 'settled', 'tolerateExceptions', 'timing'],
   ...['setUp', 'operator', 'invariant', 'survivesHostLoss', 'fencing'],
 ]);
-const HOSTS = whole({ min: 1, max: 64 });
-const SEED = whole({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
-const DURATION = whole({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
-const PLAN: Form<unknown> = {
+const HOSTS = integerInRange({ min: 1, max: 64 });
+const SEED = integerInRange({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
+const DURATION = integerInRange({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
+const PLAN: Validator<unknown> = {
   allowed: 'a fault plan, such as from drawPlan or { ...calmPlan, faults }',
   read: (value) => {
     const { network, disk, buggify, faults } = record.read(value) ?? {};
@@ -146,46 +152,50 @@ const PLAN: Form<unknown> = {
 };
 
 export function checkOptions<Fakes>(options: ClusterOptions<Fakes>): void {
-  accept(record, 'the options', options);
+  validateInput(record, 'the options', options);
   checkOptionNames(options);
-  accept(SEED, 'seed', options.seed);
+  validateInput(SEED, 'seed', options.seed);
   if (options.plan !== undefined)
-    checkFaults((accept(PLAN, 'plan', options.plan) as FaultPlan).faults, 'the plan');
+    checkFaults((validateInput(PLAN, 'plan', options.plan) as FaultPlan).faults, 'the plan');
 }
 
 /** A misspelled `settled` would otherwise let every run pass. */
 export function checkOptionNames(options: object): void {
-  for (const name of Object.keys(options)) accept(OPTION, 'the name of an option', name);
+  for (const name of Object.keys(options)) validateInput(OPTION, 'the name of an option', name);
 }
 
 export function checkScenario<Fakes>(scenario: ClusterScenario<Fakes>): void {
   const { hosts, agent, guests, timing, fencing, survivesHostLoss } = scenario;
-  accept(HOSTS, 'hosts', hosts);
-  accept(callable, 'agent', agent);
+  validateInput(HOSTS, 'hosts', hosts);
+  validateInput(callable, 'agent', agent);
   for (const name of ['setUp', 'operator', 'invariant', 'settled'] as const) {
-    if (scenario[name] !== undefined) accept(callable, name, scenario[name]);
+    if (scenario[name] !== undefined) validateInput(callable, name, scenario[name]);
   }
-  if (survivesHostLoss !== undefined) accept(flag, 'survivesHostLoss', survivesHostLoss);
-  for (const [name, value] of Object.entries(accept(record, 'fencing', fencing ?? {}))) {
-    const known = accept(word(Object.keys(FENCING) as (keyof Fencing)[]), 'a key of fencing', name);
-    if (value !== undefined) accept<unknown>(FENCING[known], `fencing.${name}`, value);
+  if (survivesHostLoss !== undefined) validateInput(flag, 'survivesHostLoss', survivesHostLoss);
+  for (const [name, value] of Object.entries(validateInput(record, 'fencing', fencing ?? {}))) {
+    const known = validateInput(
+      keyword(Object.keys(FENCING) as (keyof Fencing)[]),
+      'a key of fencing',
+      name,
+    );
+    if (value !== undefined) validateInput<unknown>(FENCING[known], `fencing.${name}`, value);
   }
-  for (const [phase, us] of Object.entries(accept(record, 'timing', timing ?? {}))) {
-    accept(word(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);
-    accept(DURATION, `timing.${phase}`, us);
+  for (const [phase, us] of Object.entries(validateInput(record, 'timing', timing ?? {}))) {
+    validateInput(keyword(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);
+    validateInput(DURATION, `timing.${phase}`, us);
   }
   checkGuests(guests ?? {}, hosts);
 }
 
-export function hostName(hosts: number): Form<string> {
-  return word(Array.from({ length: hosts }, (_, index) => `host-${index}`));
+export function hostName(hosts: number): Validator<string> {
+  return keyword(Array.from({ length: hosts }, (_, index) => `host-${index}`));
 }
 
 function checkGuests(guests: unknown, hosts: number): void {
   const host = hostName(hosts);
-  const names = Object.entries(accept(record, 'guests', guests)).flatMap(([name, vms]) => {
-    accept(host, 'a host in guests', name);
-    return accept(listOf(guestName), `guests.${name}`, vms);
+  const names = Object.entries(validateInput(record, 'guests', guests)).flatMap(([name, vms]) => {
+    validateInput(host, 'a host in guests', name);
+    return validateInput(listOf(guestName), `guests.${name}`, vms);
   });
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice === undefined) return;

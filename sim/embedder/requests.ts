@@ -4,9 +4,9 @@
  */
 
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
-import { askedId } from '../../src/actors/ids.ts';
+import { migrationIdOfAttempt } from '../../src/actors/ids.ts';
 import type { SimAgents } from '../agents/agents.ts';
-import { judgeReceipt } from '../agents/receipts.ts';
+import { checkReceipt } from '../agents/receipts.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';
 import type { SimHost } from '../world/host.ts';
 
@@ -27,13 +27,14 @@ export class Requests {
 
   watch(host: SimHost, { commands, ownership, view }: SpawnedNode): void {
     view.events$.subscribe((event) => {
-      if (event.type === 'migration') this.migrations.add(askedId(event.status.migrationId));
+      if (event.type === 'migration')
+        this.migrations.add(migrationIdOfAttempt(event.status.migrationId));
     });
     ownership.onChange((_, now) => this.#heldCopies.applied(now));
     const migrate = commands.migrate.bind(commands);
     commands.migrate = (vm, options, done, ids) => {
       const judged: typeof done = (outcome) => {
-        judgeReceipt(host.world, outcome);
+        checkReceipt(host.world, outcome);
         done(outcome);
       };
       const id = migrate(vm, options, judged, ids);

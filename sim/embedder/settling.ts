@@ -13,10 +13,10 @@ import type { World } from '../world/world.ts';
 import type { Coverage } from './coverage.ts';
 import type { Observer } from './observer.ts';
 import type { ClusterScenario } from './options.ts';
-import { Rest, type RestParts } from './rest.ts';
+import { QuiescenceCheck, type RestDependencies } from './quiescence.ts';
 
 const SECOND_US = 1_000_000;
-const LOOK_EVERY_US = 100_000;
+const POLL_INTERVAL_US = 100_000;
 /** How long a run waits for its operator, or for a timer's first tick. */
 const WAIT_MAX_US = 600 * SECOND_US;
 /** The timers of actors are not visible here, so actors get this long to use them. */
@@ -27,7 +27,7 @@ type Settings = Pick<ClusterScenario, 'survivesHostLoss' | 'fencing'> & {
   readonly invariant?: unknown;
 };
 
-interface SettlingParts extends RestParts {
+interface SettlingDependencies extends RestDependencies {
   readonly observer: Pick<Observer<never>, 'faultsEnded' | 'isOperatorBusy' | 'hasInvariantHeld'>;
   readonly coverage: Coverage;
   readonly loop: () => SimEventLoop;
@@ -38,19 +38,19 @@ interface SettlingParts extends RestParts {
 export class Settling {
   readonly #settings: Settings;
   readonly #timing: Timing;
-  readonly #parts: SettlingParts;
+  readonly #dependencies: SettlingDependencies;
   readonly #world: World;
-  readonly #rest: Rest;
+  readonly #rest: QuiescenceCheck;
   #problem = { checker: 'progress', message: '', cause: undefined as unknown };
   /** Describes the first data directory that a fault has made unusable. */
   #damage: string | null = null;
 
-  constructor(settings: Settings, timing: Timing, parts: SettlingParts) {
+  constructor(settings: Settings, timing: Timing, dependencies: SettlingDependencies) {
     this.#settings = settings;
     this.#timing = timing;
-    this.#parts = parts;
-    this.#world = parts.agents.world;
-    this.#rest = new Rest(parts);
+    this.#dependencies = dependencies;
+    this.#world = dependencies.agents.world;
+    this.#rest = new QuiescenceCheck(dependencies);
   }
 
   stopped(host: SimHost): void {
@@ -68,11 +68,11 @@ export class Settling {
   settle(extraUs: number): string | null {
     const limitUs = this.#timing.progressUs + extraUs;
     this.#world.schedule(this.#world.nowUs, 'phase', 'faults ended', null, () =>
-      this.#parts.observer.faultsEnded(),
+      this.#dependencies.observer.faultsEnded(),
     );
     this.#awaitOperator(limitUs);
     // An agent that ignores its signal takes seconds to stop, which is part of the fault.
-    const haveStopped = (): boolean => this.#parts.machines.down('stopping').length === 0;
+    const haveStopped = (): boolean => this.#dependencies.machines.down('stopping').length === 0;
     if (!haveStopped()) this.#await(WAIT_MAX_US, haveStopped);
     this.#rest.faultsEnded();
     const beganUs = this.#world.nowUs;
@@ -80,14 +80,14 @@ export class Settling {
     const isSettled =
       this.#settlesWithoutLostHosts() ||
       this.#awaitGoal(limitUs + (this.#world.nowUs - beganUs) * 2);
-    if (isSettled && this.#parts.settled === undefined) this.#letAgentsFinish();
+    if (isSettled && this.#dependencies.settled === undefined) this.#letAgentsFinish();
     if (this.#world.violation !== null) return null;
     this.#warnOfUntested();
     return isSettled ? null : this.#verdict();
   }
 
   #awaitOperator(limitUs: number): void {
-    const { observer } = this.#parts;
+    const { observer } = this.#dependencies;
     const hasReturned = (): boolean => !observer.isOperatorBusy;
     if (hasReturned() || this.#await(limitUs, hasReturned)) return;
     if (this.#mayNeedLostHost()) this.#bringBackLostHosts();
@@ -99,7 +99,8 @@ export class Settling {
   /** The delay of fencing, if a host is away. */
   #failoverUs(): number {
     const { fencing } = this.#settings;
-    if (fencing === undefined || this.#parts.machines.down('lost', 'killed').length === 0) return 0;
+    if (fencing === undefined || this.#dependencies.machines.down('lost', 'killed').length === 0)
+      return 0;
     return 1_000 * (fencing.afterMs ?? NO_FENCING.afterMs);
   }
 
@@ -113,11 +114,11 @@ export class Settling {
 
   #mayNeedLostHost(): boolean {
     const mustDoWithout = this.#settings.survivesHostLoss === true && this.#rest.hasQuorum();
-    return !mustDoWithout && this.#parts.machines.down('lost').length > 0;
+    return !mustDoWithout && this.#dependencies.machines.down('lost').length > 0;
   }
 
   #bringBackLostHosts(): void {
-    const { machines, coverage, settled } = this.#parts;
+    const { machines, coverage, settled } = this.#dependencies;
     this.#world.sometimes('a lost host had to be brought back');
     if (settled !== undefined) {
       coverage.warn(
@@ -128,7 +129,7 @@ export class Settling {
   }
 
   #awaitGoal(limitUs: number): boolean {
-    const { machines, settled, haveAgentsReturned } = this.#parts;
+    const { machines, settled, haveAgentsReturned } = this.#dependencies;
     return this.#await(limitUs + this.#failoverUs(), () => {
       const stuck = this.#rest.problem();
       if (stuck !== null) this.#problem = { checker: 'progress', message: stuck, cause: undefined };
@@ -142,7 +143,7 @@ export class Settling {
 
   /** Goes on while a real process would: as long as an agent or one of its timers is pending. */
   #letAgentsFinish(): void {
-    const { haveAgentsReturned } = this.#parts;
+    const { haveAgentsReturned } = this.#dependencies;
     const quietUs = this.#world.nowUs + (this.#settings.actors === undefined ? 0 : ACTORS_US);
     const isIdle = (): boolean =>
       haveAgentsReturned() && this.#timers().length === 0 && this.#world.nowUs >= quietUs;
@@ -154,38 +155,44 @@ export class Settling {
   /** Runs the world until `isDone` holds at one of the regular looks, or for `limitUs`. */
   #await(limitUs: number, isDone: () => boolean | Promise<boolean>): boolean {
     const world = this.#world;
-    const { agents, machines } = this.#parts;
+    const { agents, machines } = this.#dependencies;
     let phase: 'looking' | 'done' | 'late' = 'looking';
-    const look = async (): Promise<void> => {
+    const poll = async (): Promise<void> => {
       if (phase !== 'looking') return;
       // The error of a failed disk asks the operator to restart the agent.
-      for (const host of agents.hurt) machines.restart(host);
+      for (const host of agents.hostsWithDiskErrors) machines.restart(host);
       if ((await isDone()) && phase === 'looking') phase = 'done';
-      else lookLater();
+      else schedulePoll();
     };
-    const lookLater = (): void => {
-      world.schedule(world.nowUs + LOOK_EVERY_US, 'settled?', 'observer', null, () => void look());
+    const schedulePoll = (): void => {
+      world.schedule(
+        world.nowUs + POLL_INTERVAL_US,
+        'settled?',
+        'observer',
+        null,
+        () => void poll(),
+      );
     };
     const hasEnded = (): boolean => phase === 'done';
-    lookLater();
+    schedulePoll();
     world.run(world.nowUs + limitUs, hasEnded);
     if (!hasEnded()) phase = 'late';
     return hasEnded();
   }
 
   async #ask(settled: () => boolean | Promise<boolean>): Promise<boolean> {
-    const note = (message: string, cause?: unknown): void => {
+    const recordProblem = (message: string, cause?: unknown): void => {
       this.#problem = { checker: 'settled', message, cause };
     };
-    if (this.#problem.checker !== 'settled') note('settled(nodes) never answered');
+    if (this.#problem.checker !== 'settled') recordProblem('settled(nodes) never answered');
     try {
       const answer: unknown = await settled();
       if (answer === true) return true;
       const instead =
         answer === false ? '' : `: it must return a boolean, not ${inspect(answer, { depth: -1 })}`;
-      note(`settled(nodes) never became true${instead}`);
+      recordProblem(`settled(nodes) never became true${instead}`);
     } catch (error) {
-      note(
+      recordProblem(
         `settled(nodes) kept throwing: ${error instanceof Error ? error.message : inspect(error)}`,
         error,
       );
@@ -195,7 +202,7 @@ export class Settling {
 
   /** For a run that did not settle: returns why it could not, or else fails it. */
   #verdict(): string | null {
-    const { coverage, machines } = this.#parts;
+    const { coverage, machines } = this.#dependencies;
     const excuse = this.#damage ?? this.#rest.awaitedClaim();
     if (excuse !== null) {
       coverage.warn('only safety was checked, because a fault left work that needs an operator');
@@ -213,7 +220,7 @@ export class Settling {
   }
 
   #warnOfUntested(): void {
-    const { coverage, observer, settled, nodes } = this.#parts;
+    const { coverage, observer, settled, nodes } = this.#dependencies;
     // When `settled` ends a run, a plain `setTimeout` is most often the time limit of an open call.
     const isJob = ({ repeats, isAwaited }: PendingTimer): boolean =>
       repeats || isAwaited === true || settled === undefined;
@@ -229,14 +236,14 @@ export class Settling {
   }
 
   #timers(): readonly PendingTimer[] {
-    const loop = this.#parts.loop();
+    const loop = this.#dependencies.loop();
     return loop.timers.pending().filter(({ process }) => process !== loop.observer);
   }
 
   /** The timers of which none of the same kind has fired. */
   #slowTimers(): readonly PendingTimer[] {
     const ranUs = this.#world.nowUs - this.#timing.setUpUs;
-    const { tickedUs } = this.#parts.loop().timers;
+    const { tickedUs } = this.#dependencies.loop().timers;
     return this.#timers().filter(({ repeats, delayUs }) =>
       repeats ? !tickedUs.has(delayUs) : delayUs > ranUs,
     );

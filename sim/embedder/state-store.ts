@@ -3,9 +3,9 @@
  * crash. It does not compress, and disk faults do not hit it.
  */
 import {
-  type ChunkLanding,
+  type ChunkReceiveEvent,
+  type ChunkReceiver,
   type ChunkTransfer,
-  type LandingEvent,
   STATE_LIMITS,
   type StateChunk,
   type StateManifest,
@@ -14,7 +14,7 @@ import {
 } from '../../src/ports/group/shared-state.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { sha256 } from '../agents/group.ts';
 import { PAGE_BYTES, SimMemory, SimPageSet, SimRegion } from '../hypervisor/memory.ts';
 import type { SimHost } from '../world/host.ts';
@@ -22,7 +22,7 @@ import type { SimHost } from '../world/host.ts';
 const OPERATION_US = 500;
 const EPOCH = 1;
 
-interface Folder {
+interface StoredDirectory {
   /** The last complete version. */
   manifest: StateManifest | null;
   /** By hash. */
@@ -31,7 +31,7 @@ interface Folder {
 
 export class SimStateStore implements StateStore {
   readonly #host: SimHost;
-  readonly #folders = new Map<string, Folder>();
+  readonly #directories = new Map<string, StoredDirectory>();
 
   constructor(host: SimHost) {
     this.#host = host;
@@ -39,7 +39,7 @@ export class SimStateStore implements StateStore {
 
   begin(manifest: StateManifest, done: Completion<readonly string[]>): void {
     this.#later(done, () => {
-      const { chunks } = this.#made(manifest);
+      const { chunks } = this.#ensureDirectory(manifest);
       return manifest.chunks.map(({ hash }) => hash).filter((hash) => chunks.has(hash));
     });
   }
@@ -48,11 +48,11 @@ export class SimStateStore implements StateStore {
     this.#later(done, () => this.#commit(manifest));
   }
 
-  land(
+  receiveChunk(
     link: BulkLink,
     { state, chunk, transferId }: ChunkTransfer,
-    listener: (event: LandingEvent) => void,
-  ): ChunkLanding {
+    listener: (event: ChunkReceiveEvent) => void,
+  ): ChunkReceiver {
     const region = regionFor(chunk);
     const fail = (error: DwcpError): void => listener({ type: 'failed', error });
     const receiver = link.receivePages({ transferId, epoch: EPOCH, region }, ({ error }) =>
@@ -62,7 +62,7 @@ export class SimStateStore implements StateStore {
     const store = (): void => {
       const bytes = region.memory.bytes.subarray(0, chunk.storedBytes);
       if (sha256(bytes) !== chunk.hash) throw corrupt(state);
-      this.#made(state).chunks.set(chunk.hash, bytes);
+      this.#ensureDirectory(state).chunks.set(chunk.hash, bytes);
     };
     const verify = (): void => {
       receiver.close();
@@ -80,7 +80,7 @@ export class SimStateStore implements StateStore {
     done: Completion<void>,
   ): { close(): void } {
     const region = regionFor(chunk);
-    region.memory.bytes.set(this.#folders.get(keyOf(state))?.chunks.get(chunk.hash) ?? []);
+    region.memory.bytes.set(this.#directories.get(keyOf(state))?.chunks.get(chunk.hash) ?? []);
     let isOver = false;
     const end = (error: DwcpError | null): void => {
       if (isOver) return;
@@ -101,12 +101,12 @@ export class SimStateStore implements StateStore {
 
   write(state: StateName, bytes: Uint8Array): Promise<StateManifest> {
     return this.#promise(() => {
-      const folder = this.#made(state);
+      const directory = this.#ensureDirectory(state);
       const chunks: StateChunk[] = [];
       for (let at = 0; at < bytes.length; at += STATE_LIMITS.chunkBytes) {
         const piece = new Uint8Array(bytes.subarray(at, at + STATE_LIMITS.chunkBytes));
         const hash = sha256(piece);
-        folder.chunks.set(hash, piece);
+        directory.chunks.set(hash, piece);
         chunks.push({ hash, sizeBytes: piece.length, storedBytes: piece.length });
       }
       const manifest = { ...state, chunks };
@@ -117,24 +117,28 @@ export class SimStateStore implements StateStore {
 
   read(state: StateName): Promise<Uint8Array | null> {
     return this.#promise(() => {
-      const folder = this.#folders.get(keyOf(state));
-      const pieces = folder?.manifest?.chunks.flatMap(({ hash }) => folder.chunks.get(hash) ?? []);
+      const directory = this.#directories.get(keyOf(state));
+      const pieces = directory?.manifest?.chunks.flatMap(
+        ({ hash }) => directory.chunks.get(hash) ?? [],
+      );
       return pieces === undefined ? null : Buffer.concat(pieces);
     });
   }
 
   list(): Promise<readonly StateManifest[]> {
     return this.#promise(() =>
-      [...this.#folders.keys()].sort().flatMap((key) => this.#folders.get(key)?.manifest ?? []),
+      [...this.#directories.keys()]
+        .sort()
+        .flatMap((key) => this.#directories.get(key)?.manifest ?? []),
     );
   }
 
   remove(state: StateName): Promise<void> {
-    return this.#promise(() => void this.#folders.delete(keyOf(state)));
+    return this.#promise(() => void this.#directories.delete(keyOf(state)));
   }
 
   clear(): Promise<void> {
-    return this.#promise(() => this.#folders.clear());
+    return this.#promise(() => this.#directories.clear());
   }
 
   settled(): Promise<void> {
@@ -142,24 +146,25 @@ export class SimStateStore implements StateStore {
   }
 
   #commit(manifest: StateManifest): void {
-    const folder = this.#made(manifest);
+    const directory = this.#ensureDirectory(manifest);
     const wanted = new Set(manifest.chunks.map(({ hash }) => hash));
-    if ([...wanted].some((hash) => !folder.chunks.has(hash))) throw corrupt(manifest);
+    if ([...wanted].some((hash) => !directory.chunks.has(hash))) throw corrupt(manifest);
     const { origin, name, chunks } = manifest;
-    folder.manifest = { origin, name, chunks };
-    for (const hash of folder.chunks.keys()) if (!wanted.has(hash)) folder.chunks.delete(hash);
+    directory.manifest = { origin, name, chunks };
+    for (const hash of directory.chunks.keys())
+      if (!wanted.has(hash)) directory.chunks.delete(hash);
   }
 
-  #made(state: StateName): Folder {
-    const known = this.#folders.get(keyOf(state));
+  #ensureDirectory(state: StateName): StoredDirectory {
+    const known = this.#directories.get(keyOf(state));
     if (known !== undefined) return known;
-    if (this.#folders.size >= STATE_LIMITS.states) {
+    if (this.#directories.size >= STATE_LIMITS.states) {
       const what = `${this.#host.name} is at its limit of ${STATE_LIMITS.states} shared states`;
       throw new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Remove one with state.remove().' });
     }
-    const folder = { manifest: null, chunks: new Map() };
-    this.#folders.set(keyOf(state), folder);
-    return folder;
+    const directory = { manifest: null, chunks: new Map() };
+    this.#directories.set(keyOf(state), directory);
+    return directory;
   }
 
   #later<T>(done: Completion<T>, work: () => T): void {
@@ -167,7 +172,7 @@ export class SimStateStore implements StateStore {
   }
 
   #promise<T>(work: () => T): Promise<T> {
-    return promised((done) => this.#later(done, work));
+    return toPromise((done) => this.#later(done, work));
   }
 }
 

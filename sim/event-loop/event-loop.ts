@@ -9,7 +9,7 @@ import { SimFiles } from '../files/files.ts';
 import {
   type AnyFunction,
   areTripwiresActive,
-  callerHere,
+  currentCallSite,
   intercept,
   refuseLeftovers,
   withoutTripwires,
@@ -184,7 +184,7 @@ export class SimEventLoop implements Disposable {
 }
 
 function simulatedCaller(): string {
-  return callerHere(/[\\/]sim[\\/](?:event-loop|world)[\\/]/);
+  return currentCallSite(/[\\/]sim[\\/](?:event-loop|world)[\\/]/);
 }
 
 function isSimulated(): boolean {

@@ -39,7 +39,7 @@ export class SeededBytes {
 
   substitutes(): Readonly<Record<string, AnyFunction>> {
     const bytes = (size: unknown, callback?: unknown): unknown => {
-      const buffer = real(randomBytes, size, unlessFunction(callback)) as Buffer;
+      const buffer = real(randomBytes, size, keepIfInvalidCallback(callback)) as Buffer;
       return this.#answer(this.#overwrite(buffer), callback);
     };
     return {
@@ -57,7 +57,7 @@ export class SeededBytes {
       'node:crypto.randomInt': (...args: unknown[]) => {
         const hasMin = args[1] !== undefined && typeof args[1] !== 'function';
         const [min, max, callback] = (hasMin ? args : [0, ...args]) as [number, number, unknown];
-        real(randomInt, ...(hasMin ? [min, max, unlessFunction(callback)] : [max]));
+        real(randomInt, ...(hasMin ? [min, max, keepIfInvalidCallback(callback)] : [max]));
         return this.#answer(min + this.#draw(max - min), callback);
       },
       'crypto.getRandomValues': (...args: unknown[]) =>
@@ -119,7 +119,7 @@ function real(original: AnyFunction, ...args: unknown[]): unknown {
 }
 
 /** The real function must see an invalid callback, to throw, but no valid one. */
-function unlessFunction(callback: unknown): unknown {
+function keepIfInvalidCallback(callback: unknown): unknown {
   return typeof callback === 'function' ? undefined : callback;
 }
 

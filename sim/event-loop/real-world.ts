@@ -1,7 +1,7 @@
 /** The borders between simulated asynchronous code and the real process that it runs in. */
 import asyncHooks from 'node:async_hooks';
 import type { EventEmitter } from 'node:events';
-import { PROCESS } from '../tripwires/check.ts';
+import { PROCESS_ADVICE } from '../tripwires/check.ts';
 import { guard } from '../tripwires/guard.ts';
 import { type AnyFunction, withoutTripwires } from '../tripwires.ts';
 
@@ -39,7 +39,7 @@ export class RealIoWatch {
       if (kind === 'PROMISE' || !NATIVE.has(kind) || !isSimulated()) return;
       if (HARMLESS.test(kind)) return this.#remember(resource);
       // A `Worker` that was saved early has no other place at which it can be stopped.
-      if (kind === 'WORKER') guard(resource, 'Worker', ['startThread'], PROCESS);
+      if (kind === 'WORKER') guard(resource, 'Worker', ['startThread'], PROCESS_ADVICE);
       this.#hasStarted = true;
       onStarted(kind);
     };

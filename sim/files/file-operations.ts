@@ -103,7 +103,7 @@ export function* readFile(
   given?: unknown,
 ): Operation<Buffer | string> {
   const options = optionsOf(given);
-  yield* refuseAborted(options);
+  yield* failIfAborted(options);
   return yield* withFile(kernel, file, [options.flag], function* (fd) {
     const bytes = yield* systemCall({ syscall: 'read' }, () => {
       throwIfAborted(options);
@@ -128,7 +128,7 @@ export function* writeFile(
 ): Operation {
   const options = optionsOf(given);
   const bytes = bytesOf(data, options.encoding);
-  yield* refuseAborted(options);
+  yield* failIfAborted(options);
   yield* withFile(kernel, file, [options.flag || 'w', options.mode], function* (fd) {
     for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
       throwIfAborted(options);
@@ -180,7 +180,7 @@ export function* copyFile(kernel: Kernel, from: unknown, to: unknown, mode?: unk
 }
 
 /** It waits first, because a callback gets this error, unlike one about the arguments. */
-function* refuseAborted(options: Options): Operation {
+function* failIfAborted(options: Options): Operation {
   if (options.signal?.aborted) yield 'open';
   throwIfAborted(options);
 }

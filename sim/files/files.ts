@@ -6,7 +6,7 @@ import type { SimHost } from '../world/host.ts';
 import { optionsOf } from './arguments.ts';
 import { callbackFunction, createStream, type StreamKind, syncFunction } from './callbacks.ts';
 import { SimFileHandle } from './file-handle.ts';
-import { HostFiles, type Surroundings } from './host-files.ts';
+import { type FilesContext, HostFiles } from './host-files.ts';
 import { FIRST_FD } from './kernel.ts';
 import { promisesOf } from './promises.ts';
 
@@ -18,13 +18,13 @@ interface Mounted {
 }
 
 export class SimFiles {
-  readonly #surroundings: Surroundings;
+  readonly #filesContext: FilesContext;
   readonly #hosts = new Map<SimHost, Mounted>();
 
-  constructor(surroundings: Pick<Surroundings, 'current' | 'failRun'>) {
+  constructor(filesContext: Pick<FilesContext, 'current' | 'failRun'>) {
     const cwd = process.cwd();
     const directories = ['/tmp', '/var/tmp', tmpdir(), cwd];
-    this.#surroundings = { ...surroundings, cwd, directories };
+    this.#filesContext = { ...filesContext, cwd, directories };
   }
 
   /** The same object across crashes. Any code may use it, also after the run. */
@@ -36,7 +36,7 @@ export class SimFiles {
   substitute(what: string, [first]: readonly unknown[]): AnyFunction | undefined {
     const [, promised, name, sync] = FUNCTION.exec(what) ?? [];
     if (name === undefined) return undefined;
-    const { host } = this.#surroundings.current();
+    const { host } = this.#filesContext.current();
     if (host === null || (typeof first === 'number' && first < FIRST_FD)) return undefined;
     const { files, promises } = this.#of(host);
     if (promised !== undefined) return Reflect.get(promises, name);
@@ -48,7 +48,7 @@ export class SimFiles {
   #of(host: SimHost): Mounted {
     let mounted = this.#hosts.get(host);
     if (mounted === undefined) {
-      const files = new HostFiles(host, this.#surroundings);
+      const files = new HostFiles(host, this.#filesContext);
       mounted = { files, promises: promisesOf(files) };
       this.#hosts.set(host, mounted);
     }

@@ -13,7 +13,7 @@ const OPERATIONS = new Map(
 ) as ReadonlyMap<string, (kernel: Kernel, ...args: unknown[]) => Operation<unknown>>;
 
 /** What files need of the simulation around them. */
-export interface Surroundings {
+export interface FilesContext {
   readonly cwd: string;
   /** The directories that every host has from the start. */
   readonly directories: readonly string[];
@@ -25,37 +25,37 @@ export interface Surroundings {
 export class HostFiles {
   readonly #host: SimHost;
   readonly #kernel: Kernel;
-  readonly #surroundings: Surroundings;
+  readonly #filesContext: FilesContext;
 
-  constructor(host: SimHost, surroundings: Surroundings) {
+  constructor(host: SimHost, filesContext: FilesContext) {
     this.#host = host;
-    this.#surroundings = surroundings;
-    this.#kernel = new Kernel(host, surroundings.cwd);
-    for (const path of surroundings.directories) {
+    this.#filesContext = filesContext;
+    this.#kernel = new Kernel(host, filesContext.cwd);
+    for (const path of filesContext.directories) {
       this.#finishForTest(this.#begin('mkdir', [path, { recursive: true }]));
     }
   }
 
   /** Calls a function of `node:fs`. It cannot wait, so it takes no time and ignores a stall. */
   callSync(name: string, ...args: unknown[]): unknown {
-    return this.#reporting(() => {
+    return this.#withErrorReporting(() => {
       const operation = this.#begin(name, args);
-      const isOfHost = this.#surroundings.current().host === this.#host;
+      const isOfHost = this.#filesContext.current().host === this.#host;
       return isOfHost ? finish(operation) : this.#finishForTest(operation);
     });
   }
 
   /** Calls a function of `node:fs`. It throws for a bad argument, and rejects for any other error. */
   call(name: string, ...args: unknown[]): Promise<unknown> {
-    const operation = this.#reporting(() => this.#begin(name, args));
-    const first = this.#reporting(() => operation.next());
-    const caller = this.#surroundings.current();
+    const operation = this.#withErrorReporting(() => this.#begin(name, args));
+    const first = this.#withErrorReporting(() => operation.next());
+    const caller = this.#filesContext.current();
     return new Promise((resolve, reject) => {
       const proceed = (step: IteratorResult<string, unknown>): void => {
         if (step.done) return resolve(step.value);
         this.#afterLatency(step.value, () => {
           try {
-            proceed(this.#reporting(() => operation.next()));
+            proceed(this.#withErrorReporting(() => operation.next()));
           } catch (error) {
             reject(error);
           }
@@ -64,7 +64,9 @@ export class HostFiles {
       if (caller.host === this.#host) {
         if (caller.isAlive()) proceed(first);
       } else {
-        resolve(first.done ? first.value : this.#reporting(() => this.#finishForTest(operation)));
+        resolve(
+          first.done ? first.value : this.#withErrorReporting(() => this.#finishForTest(operation)),
+        );
       }
     });
   }
@@ -89,11 +91,11 @@ export class HostFiles {
     after(host.random('files').between(disk.plan.latencyMinUs, disk.plan.latencyMaxUs));
   }
 
-  #reporting<T>(work: () => T): T {
+  #withErrorReporting<T>(work: () => T): T {
     try {
       return work();
     } catch (error) {
-      if (error instanceof Unsupported) this.#surroundings.failRun(error);
+      if (error instanceof Unsupported) this.#filesContext.failRun(error);
       throw error;
     }
   }

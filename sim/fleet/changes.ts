@@ -5,7 +5,7 @@
 export const KEYS = ['x', 'y'] as const;
 export const CHANGE_TYPES = ['add', 'delete', 'write', 'erase', 'count', 'insert', 'cut'] as const;
 
-export interface Wish {
+export interface ChangeRequest {
   readonly type: (typeof CHANGE_TYPES)[number];
   /** The map key. For a counter, the id of the replica that counts. */
   readonly key: string;
@@ -13,7 +13,7 @@ export interface Wish {
   readonly value: number;
 }
 
-interface Change extends Wish {
+interface Change extends ChangeRequest {
   readonly number: number;
   readonly undid: readonly number[];
 }
@@ -26,22 +26,22 @@ export class Changes {
   }
 
   /** Records a change by a replica that knows the changes `known`, and returns its number. */
-  make(wish: Wish, known: ReadonlySet<number>): number {
-    const undid = this.standing(known)
-      .filter((write) => undoes(wish, write))
+  make(request: ChangeRequest, known: ReadonlySet<number>): number {
+    const undid = this.effectiveChanges(known)
+      .filter((write) => undoes(request, write))
       .map(({ number }) => number);
-    return this.#all.push({ number: this.count, undid, ...wish }) - 1;
+    return this.#all.push({ number: this.count, undid, ...request }) - 1;
   }
 
   /** The known changes that no known change overrode, oldest first. */
-  standing(known: ReadonlySet<number>): readonly Change[] {
+  effectiveChanges(known: ReadonlySet<number>): readonly Change[] {
     const changes = this.#all.filter(({ number }) => known.has(number));
     const undone = new Set(changes.flatMap(({ undid }) => undid));
     return changes.filter(({ number }) => !undone.has(number));
   }
 }
 
-function undoes({ type, key, value }: Wish, write: Wish): boolean {
+function undoes({ type, key, value }: ChangeRequest, write: ChangeRequest): boolean {
   if (type === 'insert' || key !== write.key) return false;
   if (type === 'erase') return true;
   if (type === 'write' || type === 'count') return write.type === type;

@@ -77,7 +77,7 @@ export class Fleet {
     const inside = Math.max(2, names.length - Math.floor(names.length / OUTSIDE_SHARE));
     this.#rings = new Rings(isSteady ? names : names.slice(0, inside));
     this.watch = new FleetWatch(world, this);
-    world.schedule(world.nowUs, 'watch', 'fleet', null, () => this.#look());
+    world.schedule(world.nowUs, 'watch', 'fleet', null, () => this.#poll());
     if (!isSteady) this.#changeLater();
   }
 
@@ -112,7 +112,7 @@ export class Fleet {
       }
     };
     host.on<MembershipMessage>('membership', (message, from) => {
-      this.watch.heard(host);
+      this.watch.recordContact(host);
       step({ type: 'heard', from, message, nowUs: host.clock.nowUs() });
     });
     const hostsAre = (rings: Rings): void => {
@@ -166,21 +166,21 @@ export class Fleet {
     if (first === undefined || first === null) return false;
     if ([...this.members].some((name) => first.healthOf(name) !== 'alive')) return false;
     const isAgreed = cores.every(
-      (core) => core !== null && core.suspects === 0 && core.digest === first.digest,
+      (core) => core !== null && core.suspectCount === 0 && core.digest === first.digest,
     );
     if (!isAgreed || this.records.cores.size === 0) return isAgreed;
     return this.records.areSpread([...this.members].map((name) => this.world.hostNamed(name)));
   }
 
-  #look(): void {
+  #poll(): void {
     const { world } = this;
     for (const { name, up } of world.hosts) {
       if (up) continue;
       this.#cores.delete(name);
       this.records.cores.delete(name);
     }
-    this.watch.look();
-    world.schedule(world.nowUs + WATCH_EVERY_US, 'watch', 'fleet', null, () => this.#look());
+    this.watch.poll();
+    world.schedule(world.nowUs + WATCH_EVERY_US, 'watch', 'fleet', null, () => this.#poll());
   }
 
   #changeLater(): void {

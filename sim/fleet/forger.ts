@@ -18,16 +18,16 @@ export function forge(world: World): void {
   const { sign } = simNotary(forger.name);
   const proof = sign(incarnationText(victim, FORGED));
   const statements = [{ member: victim, health: 'dead', incarnation: FORGED, proof } as const];
-  const news: MembershipMessage = {
+  const message: MembershipMessage = {
     type: 'news',
     incarnation: 0,
     proof: null,
     digest: 0,
     statements,
   };
-  forger.send(`${reader}/membership`, news);
-  const said = { host: victim, version: FORGED, body: new Uint8Array() };
-  const records = [{ ...said, proof: sign(recordText(said)), ageMs: 0 }];
+  forger.send(`${reader}/membership`, message);
+  const unsignedRecord = { host: victim, version: FORGED, body: new Uint8Array() };
+  const records = [{ ...unsignedRecord, proof: sign(recordText(unsignedRecord)), ageMs: 0 }];
   forger.send(`${reader}/records`, {
     type: 'records',
     records,

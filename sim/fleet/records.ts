@@ -35,7 +35,7 @@ export class FleetRecords {
     );
     const body = this.#options.bodyOf(host);
     const round = (): void => {
-      this.step(host, { type: 'round', body, isNews: false });
+      this.step(host, { type: 'round', body, isSignificantChange: false });
       this.written.set(self, Math.max(this.written.get(self) ?? 0, core.get(self)?.version ?? 0));
       host.after(ROUND_US, 'round', round);
     };

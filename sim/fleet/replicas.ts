@@ -6,7 +6,7 @@ import type { Delta } from '../../src/protocols/crdt/delta.ts';
 import { DotStore } from '../../src/protocols/crdt/dot-store.ts';
 import { Replica } from '../../src/protocols/crdt/replica.ts';
 import type { SimHost } from '../world/host.ts';
-import { CHANGE_TYPES, Changes, KEYS, type Wish } from './changes.ts';
+import { CHANGE_TYPES, type ChangeRequest, Changes, KEYS } from './changes.ts';
 import { post } from './post.ts';
 
 const SITES = 3;
@@ -16,7 +16,7 @@ const TURN_MAX_US = 4_000_000;
 const STATE_SHARE = 5;
 
 /** `changes` tells the model which changes the delta holds. */
-interface Parcel {
+interface DeltaMessage {
   readonly delta: Delta;
   readonly changes: readonly number[];
 }
@@ -36,7 +36,7 @@ export class FleetReplicas {
   /** The expected and the actual list after each insert that has not been checked yet. */
   readonly inserts: { readonly meant: readonly number[]; readonly got: readonly number[] }[] = [];
   readonly #sites = new Map<string, Site>();
-  readonly #stored = new Map<string, Parcel>();
+  readonly #stored = new Map<string, DeltaMessage>();
 
   boot(host: SimHost): void {
     if (host.index >= SITES) return;
@@ -44,7 +44,7 @@ export class FleetReplicas {
     const replica = new Replica(new DotStore(id, () => host.clock.nowUs() / 1_000), []);
     const site: Site = { id, replica, known: new Set(), sum: 0 };
     this.#sites.set(host.name, site);
-    const merge = ({ delta, changes }: Parcel): void => {
+    const merge = ({ delta, changes }: DeltaMessage): void => {
       replica.merge(delta);
       for (const change of changes) site.known.add(change);
       this.unread.add(site);
@@ -64,24 +64,24 @@ export class FleetReplicas {
     const random = host.random('crdt');
     host.after(random.below(TURN_MAX_US), 'crdt', () => {
       if (random.below(STATE_SHARE) === 0) {
-        const parcel = { delta: site.replica.state(), changes: [...site.known] };
-        this.#stored.set(host.name, parcel);
-        this.#send(host, parcel);
+        const deltaMessage = { delta: site.replica.state(), changes: [...site.known] };
+        this.#stored.set(host.name, deltaMessage);
+        this.#send(host, deltaMessage);
       } else if (this.changes.count < CHANGES_MAX) this.#send(host, this.#change(host, site));
       this.#turnLater(host, site);
     });
   }
 
-  #send(host: SimHost, parcel: Parcel): void {
-    for (const to of this.#sites.keys()) if (to !== host.name) post(host, to, 'crdt', parcel);
+  #send(host: SimHost, deltaMessage: DeltaMessage): void {
+    for (const to of this.#sites.keys()) if (to !== host.name) post(host, to, 'crdt', deltaMessage);
   }
 
-  #change(host: SimHost, site: Site): Parcel {
+  #change(host: SimHost, site: Site): DeltaMessage {
     const random = host.random('crdt');
     const type = CHANGE_TYPES[random.below(CHANGE_TYPES.length)] ?? 'add';
     const key = KEYS[random.below(KEYS.length)] ?? 'x';
-    const [wish, delta] = this.#perform(site, { type, key, value: random.below(VALUES) });
-    const change = this.changes.make(wish, site.known);
+    const [request, delta] = this.#perform(site, { type, key, value: random.below(VALUES) });
+    const change = this.changes.make(request, site.known);
     site.known.add(change);
     this.unread.add(site);
     return { delta, changes: [change] };
@@ -91,7 +91,7 @@ export class FleetReplicas {
    * Applies a drawn change. Returns the change as applied, and its delta. For a list, the drawn
    * value is the position.
    */
-  #perform(site: Site, drawn: Wish): readonly [Wish, Delta] {
+  #perform(site: Site, drawn: ChangeRequest): readonly [ChangeRequest, Delta] {
     const { type, key, value } = drawn;
     const map = site.replica.map(key);
     if (type === 'add' || type === 'delete') return [drawn, map.set('set')[type](value)];

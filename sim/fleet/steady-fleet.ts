@@ -33,7 +33,7 @@ export class SteadyFleet extends Fleet {
     return Number.POSITIVE_INFINITY;
   }
 
-  allSay(member: string, health: Health): boolean {
+  allReport(member: string, health: Health): boolean {
     return this.world.hosts.every(
       ({ name, up }) => !up || this.core(name)?.healthOf(member) === health,
     );

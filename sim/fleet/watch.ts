@@ -4,7 +4,7 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { Fleet } from './fleet.ts';
 
-interface Truth {
+interface HostGroundTruth {
   /**
    * Since when the host has been down, paused, or on bad links to most others. Null if it is
    * reachable.
@@ -39,16 +39,16 @@ export class FleetWatch {
   /** First declarations that no checker has looked at yet. */
   readonly deaths: Death[] = [];
   /** The most messages that any host sent in one second, and that host. */
-  readonly sentMost: { host: string; messages: number } = { host: '', messages: 0 };
+  readonly peakSendRate: { host: string; messages: number } = { host: '', messages: 0 };
   /** The highest incarnation that any host acted on. */
   incarnationMax = 0;
   readonly #world: World;
   readonly #fleet: Fleet;
-  readonly #truths = new Map<string, Truth>();
+  readonly #groundTruths = new Map<string, HostGroundTruth>();
   /** Declared deaths, by member and incarnation. Only the first declaration of each counts. */
   readonly #declared = new Set<string>();
   readonly #sent = new Map<string, number>();
-  readonly #heardUs = new Map<string, number>();
+  readonly #lastContactUs = new Map<string, number>();
   #secondUs = 0;
   #cutUs = Number.NEGATIVE_INFINITY;
 
@@ -56,8 +56,8 @@ export class FleetWatch {
     this.#world = world;
     this.#fleet = fleet;
     for (const { name } of world.hosts) {
-      const truth = { absentUs: null, lastAbsence: null, presentUs: 0, ranUs: 0 };
-      this.#truths.set(name, truth);
+      const groundTruth = { absentUs: null, lastAbsence: null, presentUs: 0, ranUs: 0 };
+      this.#groundTruths.set(name, groundTruth);
     }
   }
 
@@ -68,62 +68,63 @@ export class FleetWatch {
       this.#sent.clear();
     }
     // Ignore a host that has just resumed: it answers all queued requests at once.
-    const { absentUs, presentUs } = this.#truths.get(name) as Truth;
+    const { absentUs, presentUs } = this.#groundTruths.get(name) as HostGroundTruth;
     if (absentUs !== null || nowUs - presentUs < JUST_BACK_US) return;
     const messages = (this.#sent.get(name) ?? 0) + 1;
     this.#sent.set(name, messages);
-    if (messages > this.sentMost.messages) Object.assign(this.sentMost, { host: name, messages });
+    if (messages > this.peakSendRate.messages)
+      Object.assign(this.peakSendRate, { host: name, messages });
   }
 
-  heard({ name }: SimHost): void {
-    this.#heardUs.set(name, this.#world.nowUs);
+  recordContact({ name }: SimHost): void {
+    this.#lastContactUs.set(name, this.#world.nowUs);
   }
 
   changed(
     { name: by }: SimHost,
     effect: MembershipEffect & { type: 'changed' },
-    isHearsay: boolean,
+    isSecondHand: boolean,
   ): void {
     const { member, health, incarnation } = effect;
     const { nowUs } = this.#world;
     this.incarnationMax = Math.max(this.incarnationMax, incarnation);
     this.#world.sometimes('a host was suspected', health === 'suspect');
-    if (health !== 'dead' || isHearsay) return;
+    if (health !== 'dead' || isSecondHand) return;
     this.#world.sometimes('a host was declared dead');
     const death = `${member} ${incarnation}`;
     if (this.#declared.has(death)) return;
     this.#declared.add(death);
     const wasCut = nowUs - this.#cutUs < AFTER_CUT_US;
-    const aloneUs = nowUs - (this.#heardUs.get(by) ?? 0);
+    const aloneUs = nowUs - (this.#lastContactUs.get(by) ?? 0);
     this.deaths.push({ member, by, atUs: nowUs, absentUs: this.#absence(member), wasCut, aloneUs });
   }
 
   /** Restarts the member's history, because the others know the member only from now on. */
   joined(member: string): void {
     const { nowUs } = this.#world;
-    const truth = this.#truths.get(member) as Truth;
-    truth.presentUs = nowUs;
-    truth.ranUs = nowUs;
-    if (truth.absentUs !== null) truth.absentUs = nowUs;
+    const groundTruth = this.#groundTruths.get(member) as HostGroundTruth;
+    groundTruth.presentUs = nowUs;
+    groundTruth.ranUs = nowUs;
+    if (groundTruth.absentUs !== null) groundTruth.absentUs = nowUs;
     for (const death of this.#declared) {
       if (death.startsWith(`${member} `)) this.#declared.delete(death);
     }
   }
 
-  look(): void {
+  poll(): void {
     const { nowUs, hosts, network } = this.#world;
     if (!network.isWhole) this.#cutUs = nowUs;
     for (const host of hosts) {
-      const truth = this.#truths.get(host.name) as Truth;
-      if (!host.up || host.paused) this.heard(host);
-      else truth.ranUs = nowUs;
-      const isThere = host.up && !host.paused && !this.#isShunned(host);
-      if (isThere && truth.absentUs !== null) {
-        truth.lastAbsence = { fromUs: truth.absentUs, toUs: nowUs };
-        truth.presentUs = nowUs;
-        truth.absentUs = null;
+      const groundTruth = this.#groundTruths.get(host.name) as HostGroundTruth;
+      if (!host.up || host.paused) this.recordContact(host);
+      else groundTruth.ranUs = nowUs;
+      const isReachable = host.up && !host.paused && !this.#isMostlyUnreachable(host);
+      if (isReachable && groundTruth.absentUs !== null) {
+        groundTruth.lastAbsence = { fromUs: groundTruth.absentUs, toUs: nowUs };
+        groundTruth.presentUs = nowUs;
+        groundTruth.absentUs = null;
       }
-      if (!isThere) truth.absentUs ??= nowUs;
+      if (!isReachable) groundTruth.absentUs ??= nowUs;
     }
   }
 
@@ -131,20 +132,20 @@ export class FleetWatch {
    * The members that have been down or paused for at least `us`. Empty if there was a recent
    * partition.
    */
-  awayFor(us: number): readonly string[] {
+  membersAbsentFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     if (nowUs - this.#cutUs < us + AFTER_CUT_US) return [];
     return [...this.#fleet.members].filter((name) => {
-      const { ranUs } = this.#truths.get(name) as Truth;
+      const { ranUs } = this.#groundTruths.get(name) as HostGroundTruth;
       return nowUs - ranUs >= us;
     });
   }
 
   /** The members that have been reachable for at least `us`. */
-  thereFor(us: number): readonly string[] {
+  membersReachableFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     return [...this.#fleet.members].filter((name) => {
-      const { absentUs, presentUs } = this.#truths.get(name) as Truth;
+      const { absentUs, presentUs } = this.#groundTruths.get(name) as HostGroundTruth;
       return absentUs === null && nowUs - presentUs >= us;
     });
   }
@@ -153,7 +154,7 @@ export class FleetWatch {
    * True if per-link faults separate the host from at least half of the others, as happens in small
    * clusters.
    */
-  #isShunned(host: SimHost): boolean {
+  #isMostlyUnreachable(host: SimHost): boolean {
     const { members } = this.#fleet;
     const others = this.#world.network.troubledWith(host);
     if (others.size === 0) return false;
@@ -163,7 +164,7 @@ export class FleetWatch {
 
   #absence(member: string): number {
     const { nowUs } = this.#world;
-    const { absentUs, lastAbsence } = this.#truths.get(member) as Truth;
+    const { absentUs, lastAbsence } = this.#groundTruths.get(member) as HostGroundTruth;
     const now = absentUs === null ? 0 : nowUs - absentUs;
     if (lastAbsence === null || nowUs - lastAbsence.toUs > OBJECTION_US) return now;
     return Math.max(now, lastAbsence.toUs - lastAbsence.fromUs);

@@ -42,7 +42,7 @@ export interface GuestFreeze {
   readonly vm: string;
   readonly host: string;
   /** True if the process had not yet sent its device state. */
-  readonly owesDevices: boolean;
+  readonly hasUnsentDeviceState: boolean;
 }
 
 export interface VmHistory {
@@ -103,7 +103,7 @@ export class GuestLog {
       counter,
       doneBefore: last === null ? counter : history.done,
       differentPage: last === null || last === guest ? null : firstDifferent(guest, last),
-      diskFlaw: guest.block.flaw(),
+      diskFlaw: guest.block.findDiskInconsistency(),
       beside: runner !== null && runner !== guest ? runner.instance : null,
     });
     if (guest.missingPages.size > 0 && last !== null && last !== guest)

@@ -203,9 +203,9 @@ export class GuestProcess implements GuestInstance {
   }
 
   /** Writes a page received in a migration. */
-  landPage(page: number, bytes: Uint8Array | null): void {
+  writeReceivedPage(page: number, bytes: Uint8Array | null): void {
     this.catchUp();
-    this.memory.land(page, bytes);
+    this.memory.writePage(page, bytes);
     if (this.missingPages.delete(page)) this.#log.arrivedLate(this, page);
   }
 

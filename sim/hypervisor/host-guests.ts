@@ -22,7 +22,7 @@ import { type QemuOptions, SimQemu } from './qemu/qemu.ts';
 
 /** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];
-const LOOK_US = 5_000_000;
+const POLL_INTERVAL_US = 5_000_000;
 const START_US: readonly [number, number] = [2_000, 60_000];
 
 /** Shared by all hosts of a world. */
@@ -59,7 +59,7 @@ export class HostGuests {
   readonly sockets: LocalSockets;
   readonly faults: QemuFaults | null;
   readonly processes: Map<string, GuestProcess> = new Map();
-  #living: GuestProcess[] = [];
+  #liveProcesses: GuestProcess[] = [];
 
   constructor(host: SimHost, world: GuestWorld, sockets: LocalSockets) {
     this.host = host;
@@ -68,7 +68,7 @@ export class HostGuests {
     this.faults = world.allowsQemuFault
       ? new QemuFaults(host, world.log, world.allowsQemuFault)
       : null;
-    storageOf(host).records.beforeWrite = () => this.faults?.beforeNote();
+    storageOf(host).records.beforeWrite = () => this.faults?.beforeRecordWrite();
     host.whenCrashed(() => {
       for (const process of this.processes.values()) process.forgetAgent();
     });
@@ -83,7 +83,7 @@ export class HostGuests {
     const process =
       options.kind === 'memory' ? new GuestProcess(all) : new SimQemu(all, this.sockets);
     this.processes.set(process.reference.socketPath, process);
-    this.#living.push(process);
+    this.#liveProcesses.push(process);
     if (process instanceof SimQemu) this.faults?.started(process);
     return process;
   }
@@ -93,9 +93,10 @@ export class HostGuests {
   }
 
   /** The processes that have not ended. Checkers ask after every event. */
-  get living(): readonly GuestProcess[] {
-    if (!this.#living.every(isAlive)) this.#living = this.#living.filter(isAlive);
-    return this.#living;
+  get liveProcesses(): readonly GuestProcess[] {
+    if (!this.#liveProcesses.every(isAlive))
+      this.#liveProcesses = this.#liveProcesses.filter(isAlive);
+    return this.#liveProcesses;
   }
 
   /** Returns null if the process has exited. */
@@ -144,23 +145,25 @@ export class HostGuests {
   /** As `afterStart`, for a process that may be in `slowStarts`. */
   afterStartOf(vm: string, onProgress: OnProgress | undefined, run: () => void): void {
     const { reports = 0, silences = 0 } = this.slowStarts.get(vm) ?? {};
-    const look = (count: number): void => {
+    const poll = (count: number): void => {
       if (count === reports + silences) return this.afterStart(run);
-      this.later([LOOK_US, LOOK_US], () => {
+      this.later([POLL_INTERVAL_US, POLL_INTERVAL_US], () => {
         if (count < reports) onProgress?.({ pid: 0 });
-        look(count + 1);
+        poll(count + 1);
       });
     };
-    look(0);
+    poll(0);
   }
 
   /** SIGSTOP takes effect at once, but the agent sees all threads stopped only a little later. */
   freeze(process: GuestProcess, done: Completion<void>): void {
-    const owesDevices = process instanceof SimQemu && process.owesDevices;
-    this.world.log.freezes.push({ vm: process.vm, host: process.host, owesDevices });
+    const hasUnsentDeviceState = process instanceof SimQemu && process.hasUnsentDeviceState;
+    this.world.log.freezes.push({ vm: process.vm, host: process.host, hasUnsentDeviceState });
     process.freeze();
     this.answer(done, () =>
-      process.isAlive && process.isFrozen ? succeeded(undefined) : failed(gone(process.vm)),
+      process.isAlive && process.isFrozen
+        ? succeeded(undefined)
+        : failed(processGoneError(process.vm)),
     );
   }
 
@@ -197,11 +200,11 @@ function isAlive(process: GuestProcess): boolean {
 }
 
 /** Throws when the process is gone. */
-export function living(process: GuestProcess): GuestProcess {
-  if (!process.isAlive) throw gone(process.vm);
+export function requireAlive(process: GuestProcess): GuestProcess {
+  if (!process.isAlive) throw processGoneError(process.vm);
   return process;
 }
 
-export function gone(name: string): DwcpError {
+export function processGoneError(name: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${name}" is gone`);
 }

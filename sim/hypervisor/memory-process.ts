@@ -4,7 +4,7 @@ import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../src/ports/memory-process.ts';
 import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
 import type { GuestProcess } from './guest-process.ts';
-import { gone, type HostGuests, living } from './host-guests.ts';
+import { type HostGuests, processGoneError, requireAlive } from './host-guests.ts';
 import { PAGE_BYTES, SimRegion } from './memory.ts';
 import { simPageHost } from './page-host.ts';
 import { trackWrites } from './write-tracker.ts';
@@ -65,7 +65,7 @@ export class SimMemoryProcess implements MemoryProcess {
   }
 
   map(): Region {
-    const process = living(this.#process);
+    const process = requireAlive(this.#process);
     return new SimRegion(process.memory, () => process.catchUp());
   }
 
@@ -87,7 +87,11 @@ export class SimMemoryProcess implements MemoryProcess {
   #ask<T>(done: Completion<T>, work: () => T): void {
     const isSent = this.#isConnected;
     this.#commands.push(() => {
-      done(isSent && this.#process.isAlive ? succeeded(work()) : failed(gone(this.#process.vm)));
+      done(
+        isSent && this.#process.isAlive
+          ? succeeded(work())
+          : failed(processGoneError(this.#process.vm)),
+      );
     });
     this.#guests.later(COMMAND_US, () => this.#commands.shift()?.());
   }

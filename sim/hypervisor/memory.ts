@@ -10,7 +10,7 @@ import {
   type PageSet,
   type Region,
 } from '../../src/ports/memory.ts';
-import { foldedRun } from '../../src/protocols/migration/digest-runs.ts';
+import { compactRun } from '../../src/protocols/migration/digest-runs.ts';
 import { assert } from '../../src/util/assert.ts';
 
 export const PAGE_BYTES = 4096;
@@ -51,7 +51,7 @@ export class SimMemory {
   }
 
   /** A write by the agent, which does not count as dirty. */
-  land(page: number, bytes: Uint8Array | null): void {
+  writePage(page: number, bytes: Uint8Array | null): void {
     if (bytes === null) this.page(page).fill(0);
     else this.bytes.set(bytes, page * PAGE_BYTES);
   }
@@ -112,7 +112,7 @@ export function runsOf(bytes: Uint8Array): Digests {
     const isRepeat = repeatsAt(from);
     while (end < bytes.length && repeatsAt(end) === isRepeat) end += PAGE_DIGEST_BYTES;
     if (isRepeat) end += PAGE_DIGEST_BYTES;
-    runs.push(foldedRun(bytes.slice(from, end)));
+    runs.push(compactRun(bytes.slice(from, end)));
   }
   return runs;
 }

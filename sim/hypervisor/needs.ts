@@ -4,7 +4,10 @@ import type { HostGuests } from './host-guests.ts';
 
 export const BRIDGE: InterfaceNeed = { kind: 'bridge', name: 'br0' };
 
-export function unmetOn({ hasBridge }: HostGuests, needs: readonly Need[]): readonly UnmetNeed[] {
+export function findUnmetNeeds(
+  { hasBridge }: HostGuests,
+  needs: readonly Need[],
+): readonly UnmetNeed[] {
   const unmet = needs.filter(({ kind }) => kind === 'bridge' && !hasBridge);
   return unmet.map((need) => ({ need, problem: 'the bridge is missing', hint: 'Create it.' }));
 }

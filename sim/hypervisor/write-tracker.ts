@@ -3,7 +3,7 @@ import type { DirtyTracker } from '../../src/ports/memory.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { attempt } from '../../src/util/steps.ts';
 import type { GuestProcess } from './guest-process.ts';
-import { type HostGuests, living } from './host-guests.ts';
+import { type HostGuests, requireAlive } from './host-guests.ts';
 import type { SimPageSet } from './memory.ts';
 
 const SLICES = 3;
@@ -17,14 +17,14 @@ function scanNow<T>(
   done: Completion<T>,
 ): void {
   const outcome = attempt(() => {
-    living(process).catchUp();
+    requireAlive(process).catchUp();
     return scan();
   });
   guests.later(SCAN_US, () => done(outcome));
 }
 
 export function trackWrites(guests: HostGuests, process: GuestProcess): DirtyTracker {
-  const { memory } = living(process);
+  const { memory } = requireAlive(process);
   memory.restartTracking();
   return {
     backend: 'pagemap-scan',

@@ -1,7 +1,7 @@
 import type { RuntimeOptions } from '../../src/actors/host/runtime.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
 import type { SimHost } from '../world/host.ts';
-import { WitnessedRuntime } from '../world/witnessed-runtime.ts';
+import { ObservedRuntime } from '../world/observed-runtime.ts';
 
 /**
  * The range of the random delay before an actor's turn, wide enough for any two actors to run in
@@ -23,25 +23,25 @@ export function createSimActorHost(
   const { world } = host;
   const incarnation = host.incarnation;
   const order = host.random('turns');
-  return new WitnessedRuntime(host, {
+  return new ObservedRuntime(host, {
     clock: host.clock,
-    makeBell: (cell) => {
-      let rung = false;
+    createWaker: (cell) => {
+      let hasFired = false;
       let removed = false;
       let name: string | null = null;
       const ring = (): void => {
-        if (rung || removed || host.incarnation !== incarnation) return;
-        rung = true;
+        if (hasFired || removed || host.incarnation !== incarnation) return;
+        hasFired = true;
         name ??= `${host.name}${cell.self.path}`;
         const atUs = world.nowUs + order.below(overrides.turnSpreadUs ?? TURN_SPREAD_US);
         world.schedule(atUs, 'turn', name, null, turn, host);
       };
       const turn = (): void => {
-        rung = false;
+        hasFired = false;
         if (!removed && cell.turn(1)) ring();
       };
       return {
-        ring,
+        wake: ring,
         remove: () => {
           removed = true;
         },

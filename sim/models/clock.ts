@@ -18,7 +18,7 @@ export class HostClock implements Clock {
   #driftPpm: number;
   #wallOffsetUs: number;
   #armed = 0;
-  readonly #resumeWatches = new Set<{ readonly look: () => void }>();
+  readonly #resumeWatches = new Set<{ readonly callback: () => void }>();
 
   constructor(host: SimHost, driftPpm: number = 0, wallOffsetUs: number = 0) {
     this.#host = host;
@@ -51,15 +51,15 @@ export class HostClock implements Clock {
     return timer;
   }
 
-  onResume(look: () => void): Timer {
-    const watch = { look };
+  onResume(callback: () => void): Timer {
+    const watch = { callback };
     this.#resumeWatches.add(watch);
     return { cancel: () => void this.#resumeWatches.delete(watch) };
   }
 
   /** Call it before the events that a pause has held are scheduled again. */
   resumed(): void {
-    for (const { look } of this.#resumeWatches) this.#host.after(0, 'resumed', look);
+    for (const { callback } of this.#resumeWatches) this.#host.after(0, 'resumed', callback);
   }
 
   #arm(timer: HostTimer): void {

@@ -28,7 +28,7 @@ type DiskWork =
   `disk-${'read' | 'write' | 'truncate' | 'fdatasync' | 'rename' | 'remove' | 'syncDir' | 'list'}`;
 
 /** A pending operation, which is dropped if the host restarts. */
-interface Asked<T> {
+interface PendingOperation<T> {
   readonly what: DiskWork;
   readonly name: string;
   readonly done: Completion<T>;
@@ -81,7 +81,7 @@ export class SimDisk implements Disk {
     this.#ask('disk-write', name, done, () => {
       if (this.full > 0) return failed(storageError('ENOSPC', `no space to write ${name}`));
       this.#open(name);
-      const place = this.misdirected > 0 ? this.#elsewhere(name, offset) : { name, offset };
+      const place = this.misdirected > 0 ? this.#pickWrongSector(name, offset) : { name, offset };
       this.#put(this.#open(place.name), place.offset, copy);
       return succeeded(undefined);
     });
@@ -95,7 +95,7 @@ export class SimDisk implements Disk {
       const to = Math.max(length, file.bytes.length);
       for (let at = from; at < to; at += SECTOR_BYTES) file.dirty.add(sectorOf(at));
       if (to > from) file.dirty.add(sectorOf(to - 1));
-      file.bytes = grown(file.bytes.slice(0, length), length);
+      file.bytes = growBytes(file.bytes.slice(0, length), length);
       return succeeded(undefined);
     });
   }
@@ -233,14 +233,17 @@ export class SimDisk implements Disk {
 
   #put(file: SimFile, offset: number, bytes: Uint8Array): void {
     const end = offset + bytes.length;
-    if (end > file.bytes.length) file.bytes = grown(file.bytes, end);
+    if (end > file.bytes.length) file.bytes = growBytes(file.bytes, end);
     file.bytes.set(bytes, offset);
     for (let at = offset; at < end; at += SECTOR_BYTES) file.dirty.add(sectorOf(at));
     if (bytes.length > 0) file.dirty.add(sectorOf(end - 1));
   }
 
   /** Picks a wrong sector, in this file or another file. */
-  #elsewhere(name: string, offset: number): { readonly name: string; readonly offset: number } {
+  #pickWrongSector(
+    name: string,
+    offset: number,
+  ): { readonly name: string; readonly offset: number } {
     this.misdirected -= 1;
     this.misdirectedWrites += 1;
     const chance = this.#host.random('disk/misdirected');
@@ -269,23 +272,29 @@ export class SimDisk implements Disk {
     const latencyUs = this.#latency.between(this.plan.latencyMinUs, this.plan.latencyMaxUs);
     this.#lastUs = Math.max(this.#lastUs, host.world.nowUs + latencyUs);
     const { incarnation } = host;
-    this.#schedule(this.#lastUs, { what, name, done, work, incarnation } as Asked<unknown>);
+    this.#schedule(this.#lastUs, {
+      what,
+      name,
+      done,
+      work,
+      incarnation,
+    } as PendingOperation<unknown>);
   }
 
-  #schedule(atUs: number, asked: Asked<unknown>): void {
-    const { what, name, incarnation } = asked;
+  #schedule(atUs: number, operation: PendingOperation<unknown>): void {
+    const { what, name, incarnation } = operation;
     const host = this.#host;
     if (host.incarnation !== incarnation) return;
-    host.world.schedule(atUs, what, host.name, name, this.#completed, host, incarnation, asked);
+    host.world.schedule(atUs, what, host.name, name, this.#completed, host, incarnation, operation);
   }
 
   readonly #completed = ({ context }: SimEvent): void => {
-    const asked = context as Asked<unknown>;
+    const operation = context as PendingOperation<unknown>;
     if (this.stalled > 0) {
-      this.#waiting.push(() => this.#schedule(this.#host.world.nowUs, asked));
+      this.#waiting.push(() => this.#schedule(this.#host.world.nowUs, operation));
       return;
     }
-    asked.done(asked.work());
+    operation.done(operation.work());
   };
 }
 
@@ -327,7 +336,7 @@ function withSectors(
   for (const sector of reached) {
     end = Math.max(end, Math.min(bytes.length, (sector + 1) * SECTOR_BYTES));
   }
-  const after = grown(durable.subarray(0, end), end);
+  const after = growBytes(durable.subarray(0, end), end);
   for (const sector of reached) copySector(bytes, after, sector);
   return after;
 }
@@ -336,7 +345,7 @@ function sectorOf(offset: number): number {
   return Math.floor(offset / SECTOR_BYTES);
 }
 
-function grown(bytes: Uint8Array, length: number): Uint8Array<ArrayBuffer> {
+function growBytes(bytes: Uint8Array, length: number): Uint8Array<ArrayBuffer> {
   const longer = new Uint8Array(length);
   longer.set(bytes);
   return longer;

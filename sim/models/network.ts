@@ -68,7 +68,7 @@ export class SimNetwork {
   readonly #links = new Map<number, Link>();
   readonly #cuts: Cut[] = [];
   /** The links that have ever been clogged or lossy. */
-  readonly #troubled = new Set<Link>();
+  readonly #degradedLinks = new Set<Link>();
   readonly #addresses = new Map<Address, { readonly target: SimHost; readonly name: string }>();
 
   constructor(world: World) {
@@ -128,7 +128,7 @@ export class SimNetwork {
   /** The hosts whose link to or from `host` is clogged or lossy now. Partitions do not count. */
   troubledWith(host: SimHost): ReadonlySet<number> {
     const others = new Set<number>();
-    for (const { from, to, clogged, losses } of this.#troubled) {
+    for (const { from, to, clogged, losses } of this.#degradedLinks) {
       if (clogged === 0 && losses.length === 0) continue;
       if (from === host.index) others.add(to);
       if (to === host.index) others.add(from);
@@ -151,7 +151,7 @@ export class SimNetwork {
   clog(from: number, to: number, by: 1 | -1): void {
     const link = this.#link(from, to);
     link.clogged += by;
-    this.#troubled.add(link);
+    this.#degradedLinks.add(link);
     if (link.clogged > 0) return;
     for (const arrive of link.held.splice(0)) arrive();
   }
@@ -159,7 +159,7 @@ export class SimNetwork {
   addLoss(from: number, to: number, permyriad: number): void {
     const link = this.#link(from, to);
     link.losses.push(permyriad);
-    this.#troubled.add(link);
+    this.#degradedLinks.add(link);
   }
 
   removeLoss(from: number, to: number, permyriad: number): void {
@@ -205,11 +205,11 @@ export class SimNetwork {
   }
 
   addDamage(from: number, to: number, permyriad: number): () => void {
-    return added(this.#link(from, to).damages, permyriad);
+    return addRemovable(this.#link(from, to).damages, permyriad);
   }
 
   slowDown(from: number, to: number, bytesPerSec: number): () => void {
-    return added(this.#link(from, to).rates, bytesPerSec);
+    return addRemovable(this.#link(from, to).rates, bytesPerSec);
   }
 
   #lostByFault(link: Link): boolean {
@@ -230,7 +230,7 @@ export class SimNetwork {
     }
     if (arrive === null) return this.#schedule(atUs, lane, message, this.#arrived);
     const happen = (): void => {
-      if (this.#passes(lane, message, happen)) arrive();
+      if (this.#canDeliverNow(lane, message, happen)) arrive();
     };
     this.#schedule(atUs, lane, message, happen);
   }
@@ -243,12 +243,12 @@ export class SimNetwork {
 
   readonly #arrived = ({ data, context }: SimEvent): void => {
     const lane = context as Lane;
-    if (!this.#passes(lane, data, this.#arrived)) return;
+    if (!this.#canDeliverNow(lane, data, this.#arrived)) return;
     lane.to.receive(lane.actor, data, lane.from.name);
   };
 
   /** Returns false if the message is lost or has to wait for a clogged link. */
-  #passes(lane: Lane, message: unknown, happen: SimEvent['run']): boolean {
+  #canDeliverNow(lane: Lane, message: unknown, happen: SimEvent['run']): boolean {
     const { link, to } = lane;
     if (this.#isBlocked(link) || !to.up) {
       this.lost += 1;
@@ -300,7 +300,7 @@ function laneOf(link: Link, from: SimHost, to: SimHost, actor: string): Lane {
 }
 
 /** Adds a value to a list of overlapping faults. Returns a function that removes it. */
-function added(values: number[], value: number): () => void {
+function addRemovable(values: number[], value: number): () => void {
   values.push(value);
   return () => {
     values.splice(values.indexOf(value), 1);

@@ -9,7 +9,7 @@ import type { SeedJob, ShrinkJob, Shrunk } from '../campaign/worker.ts';
 import type { Replay } from '../replay.ts';
 import type { Bug } from './bug.ts';
 import { CleanCode } from './clean-code.ts';
-import { type Copy, plant } from './workshop.ts';
+import { type Copy, plantBug } from './workshop.ts';
 
 export interface MuseumOptions {
   readonly bugs: readonly Bug[];
@@ -29,7 +29,7 @@ export interface MuseumOptions {
   readonly onBug: (report: BugReport) => void;
 }
 
-export interface Find {
+export interface Detection {
   readonly range: number;
   readonly seed: number;
   /** The number of seeds tried in the range, including this one. */
@@ -53,7 +53,7 @@ export interface BugReport extends Bug {
   readonly caughtBy: Readonly<Record<string, number>>;
   /** True if only the expected checkers caught the bug. */
   readonly asExpected: boolean;
-  readonly finds: readonly Find[];
+  readonly finds: readonly Detection[];
   /** Seeds that unpatched code fails too. They show a different bug, so the search skipped them. */
   readonly cleanFails: readonly number[];
   readonly wallMs: number;
@@ -90,8 +90,8 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
   const clean = new CleanCode();
   try {
     for (const bug of options.bugs) {
-      const copy = plant(bug.id);
-      const report = await exhibit(bug, copy, clean, options).finally(copy.remove);
+      const copy = plantBug(bug.id);
+      const report = await huntBug(bug, copy, clean, options).finally(copy.remove);
       reports.push(report);
       options.onBug(report);
     }
@@ -117,7 +117,7 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
   };
 }
 
-async function exhibit(
+async function huntBug(
   bug: Bug,
   copy: Copy,
   clean: CleanCode,
@@ -136,7 +136,7 @@ async function exhibit(
     records,
   };
   const buggy = new Threads(copy.module('sim/campaign/worker.js'), workerData, workers);
-  const finds: Find[] = [];
+  const finds: Detection[] = [];
   const cleanFails: number[] = [];
   const tried: number[] = [];
   try {

@@ -30,12 +30,12 @@ export interface Copy {
 
 /** The directories of the existing copies, which are deleted when this process exits. */
 const copies = new Set<string>();
-let isTidy = false;
+let hasCleanUpHandlers = false;
 
 /** Installs the handlers that delete the copies on exit. Call it before creating the first copy. */
-function keepTidy(): void {
-  if (isTidy) return;
-  isTidy = true;
+function installCleanUpHandlers(): void {
+  if (hasCleanUpHandlers) return;
+  hasCleanUpHandlers = true;
   process.on('exit', () => {
     for (const copy of copies) rmSync(copy, { recursive: true, force: true });
   });
@@ -54,13 +54,13 @@ export function applies(id: string): boolean {
   return spawnSync('patch', args, { cwd: checkout, stdio: 'ignore' }).status === 0;
 }
 
-export function plant(id: string): Copy {
+export function plantBug(id: string): Copy {
   if (!existsSync(join(checkout, 'src')) || !existsSync(patchOf(id))) {
     throw new DwcpError('ERR_DWCP_USAGE', `no sources here to plant "${id}" in`, {
       hint: 'The museum patches and compiles the sources: run it in a checkout of the repository.',
     });
   }
-  keepTidy();
+  installCleanUpHandlers();
   const root = mkdtempSync(join(tmpdir(), 'dwcp-museum-'));
   copies.add(root);
   const remove = (): void => {
@@ -72,15 +72,15 @@ export function plant(id: string): Copy {
     const sources = files.filter((file) => file.endsWith('.ts'));
     for (const name of [...sources, 'sim/viewer/static', 'package.json', 'tsconfig.json'])
       copy(root, name, {});
-    for (const folder of ['dist/src', 'dist/sim']) copyModules(root, folder);
+    for (const directory of ['dist/src', 'dist/sim']) copyModules(root, directory);
     const isNative = files.some((file) => file.startsWith('native/'));
     for (const name of ['node_modules', 'build', ...(isNative ? [] : ['native'])]) {
       symlinkSync(join(checkout, name), join(root, name));
     }
     if (isNative) copy(root, 'native', { preserveTimestamps: true });
-    must(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
+    runOrThrow(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
     // The copy kept its timestamps, so make rebuilds only what the patch changed.
-    if (isNative) must(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
+    if (isNative) runOrThrow(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
     if (sources.length > 0) compile(root, sources);
   } catch (error) {
     remove();
@@ -101,10 +101,10 @@ function copy(
  * Copies only `.js` files. Declarations and source maps, two thirds of a build's files, are not
  * needed.
  */
-function copyModules(root: string, folder: string): void {
-  mkdirSync(join(root, folder), { recursive: true });
-  for (const entry of readdirSync(join(checkout, folder), { withFileTypes: true })) {
-    const path = join(folder, entry.name);
+function copyModules(root: string, directory: string): void {
+  mkdirSync(join(root, directory), { recursive: true });
+  for (const entry of readdirSync(join(checkout, directory), { withFileTypes: true })) {
+    const path = join(directory, entry.name);
     if (entry.isDirectory()) copyModules(root, path);
     else if (path.endsWith('.js'))
       writeFileSync(join(root, path), readFileSync(join(checkout, path)));
@@ -131,10 +131,14 @@ function compile(root: string, files: readonly string[]): void {
     project,
     JSON.stringify({ extends: './tsconfig.json', compilerOptions, files, include: [] }),
   );
-  must(root, process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', project]);
+  runOrThrow(root, process.execPath, [
+    join(root, 'node_modules/typescript/bin/tsc'),
+    '-p',
+    project,
+  ]);
 }
 
-function must(cwd: string, command: string, args: readonly string[]): void {
+function runOrThrow(cwd: string, command: string, args: readonly string[]): void {
   const run = spawnSync(command, args, { cwd, encoding: 'utf8' });
   if (run.status === 0) return;
   const why = `${run.error?.message ?? ''}${run.stdout ?? ''}${run.stderr ?? ''}`.trim();

@@ -8,12 +8,12 @@ import type { OwnershipCommand, VmOwnership } from '../../src/ports/ownership/ty
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
-import type { RecordStep } from '../agents/telling-storage.ts';
+import type { RecordStep } from '../agents/observed-storage.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Call } from './operator/commands.ts';
 import type { Copy } from './site/copies.ts';
 
-interface Happenings {
+interface JournalEvents {
   readonly agentStarted: { readonly node: SpawnedNode };
   /** The agent exited by itself. `hadStarted` is false if it failed during startup. */
   readonly agentExited: { readonly error: DwcpError; readonly hadStarted: boolean };
@@ -46,16 +46,19 @@ interface Happenings {
   readonly planEnded: { readonly plan: Plan };
 }
 
-export type Listener<K extends keyof Happenings> = (host: SimHost, what: Happenings[K]) => void;
+export type Listener<K extends keyof JournalEvents> = (
+  host: SimHost,
+  what: JournalEvents[K],
+) => void;
 
 export class Journal {
   readonly #listeners = new Map<string, Listener<never>[]>();
 
-  on<K extends keyof Happenings>(kind: K, listener: Listener<K>): void {
+  on<K extends keyof JournalEvents>(kind: K, listener: Listener<K>): void {
     this.#listeners.set(kind, [...(this.#listeners.get(kind) ?? []), listener]);
   }
 
-  note<K extends keyof Happenings>(kind: K, host: SimHost, what: Happenings[K]): void {
+  record<K extends keyof JournalEvents>(kind: K, host: SimHost, what: JournalEvents[K]): void {
     for (const listener of this.#listeners.get(kind) ?? []) listener(host, what as never);
   }
 }

@@ -128,11 +128,11 @@ export function countFeatures(site: Site): void {
     const isByAgent = site.machine(host).isIsolated && !copy.isKilledFromOutside;
     count('a host that was back killed its old copy', isByAgent);
   });
-  journal.on('planEnded', (_, { plan: { goal, moves, isCutOver = false } }) => {
-    const hasMoved = moves.some(({ state }) => state === 'moved');
-    count('a VM returned to a restored host', goal.type === 'restore' && hasMoved);
-    count('a held plan moved a VM', isCutOver && hasMoved);
-    count('a plan moved a VM', hasMoved);
+  journal.on('planEnded', (_, { plan: { goal, moves: migrations, isCutOver = false } }) => {
+    const hasMigrated = migrations.some(({ state }) => state === 'moved');
+    count('a VM returned to a restored host', goal.type === 'restore' && hasMigrated);
+    count('a held plan moved a VM', isCutOver && hasMigrated);
+    count('a plan moved a VM', hasMigrated);
   });
   journal.on('directoryReplaced', (host, { by }) => {
     const how = by === 'backup' ? 'restored' : 'emptied';

@@ -29,7 +29,7 @@ export class OperationsRun {
   /** How to end each task that is under way. */
   readonly #tasks = new Set<() => void>();
   /** The operators whose task alters the cluster. */
-  readonly #altering = new Set<Operator>();
+  readonly #operatorsAlteringCluster = new Set<Operator>();
   #tasksBegun = 0;
   #isHealed = false;
 
@@ -57,10 +57,10 @@ export class OperationsRun {
     const op = new Operator(site, `${this.#tasksBegun}`);
     const subject = site.vms.find(({ name }) => name === vm) ?? (op.pick(site.vms) as CatalogVm);
     const { name, run, altersCluster } = drawTask(op);
-    if (name === 'disaster' && this.#altering.size > 0) return done('nothing');
-    if (altersCluster) this.#altering.add(op);
+    if (name === 'disaster' && this.#operatorsAlteringCluster.size > 0) return done('nothing');
+    if (altersCluster) this.#operatorsAlteringCluster.add(op);
     const finish = (): void => {
-      this.#altering.delete(op);
+      this.#operatorsAlteringCluster.delete(op);
       if (this.#tasks.delete(end)) done(name);
     };
     const stop = perform(site.world, run(op, subject), finish);
@@ -92,7 +92,7 @@ export class OperationsRun {
     site.isCalm = true;
     site.failingRecords.clear();
     for (const end of [...this.#tasks]) end();
-    for (const machine of site.machines) machine.hurry();
+    for (const machine of site.machines) machine.endOutageEarly();
     if (site.features.has('holds'))
       perform(site.world, endHolds(new Operator(site, 'holds')), () => {});
     perform(site.world, this.#wrapUp(new Operator(site, 'last')), () => {});
@@ -103,7 +103,7 @@ export class OperationsRun {
     while (this.#phase === 'installing') yield* op.sleep(1);
     this.#phase = 'wrappingUp';
     // An agent whose disk failed is restarted, as its errors ask.
-    for (const host of site.agents.hurt) site.machine(host).stopAgent(0);
+    for (const host of site.agents.hostsWithDiskErrors) site.machine(host).stopAgent(0);
     this.excuse = yield* wrapUp(op, this.checks);
     this.#phase = 'over';
     // Power all hosts off, so that the rest of the run costs no events.

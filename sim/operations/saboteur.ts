@@ -16,35 +16,35 @@ interface Target {
   readonly vm: string | null;
 }
 
-const BLOWS = [
+const FAULT_ACTIONS = [
   ...(['restartAgent', 'restartAgent', 'restartPeer', 'powerOff', 'powerOffPeer'] as const),
   ...(['loseBoth', 'loseBoth', 'hang', 'cut', 'stallDisk', 'failRecord'] as const),
   ...(['killProcess', 'backUp', 'meddle', 'meddle'] as const),
 ];
 
-type Blow = (typeof BLOWS)[number];
+type FaultAction = (typeof FAULT_ACTIONS)[number];
 
 const ARMED_PERMYRIAD = 2_000;
-const STRIKE_PERMYRIAD = 3_500;
+const INJECT_PERMYRIAD = 3_500;
 /** The least time between two injected faults, so that the cluster can recover. */
-const REST_US = 3 * SECOND_US;
+const COOL_DOWN_US = 3 * SECOND_US;
 
 export class Saboteur {
   readonly #site: Site;
   readonly #random: LabelledStream;
   /** Has an operator begin a task on the VM right now. */
-  readonly #meddle: (vm: string | null) => void;
-  readonly #blows: readonly Blow[];
+  readonly #beginOperatorTask: (vm: string | null) => void;
+  readonly #faultActions: readonly FaultAction[];
   readonly #armed = new Map<string, boolean>();
   /** The last phase seen of each side of each migration. */
   readonly #phases = new Map<string, string>();
-  #restUntilUs = 0;
+  #coolDownUntilUs = 0;
 
-  constructor(site: Site, meddle: (vm: string | null) => void) {
+  constructor(site: Site, beginOperatorTask: (vm: string | null) => void) {
     this.#site = site;
-    this.#meddle = meddle;
+    this.#beginOperatorTask = beginOperatorTask;
     this.#random = site.world.random('saboteur');
-    this.#blows = BLOWS.filter(() => this.#random.below(3) === 0);
+    this.#faultActions = FAULT_ACTIONS.filter(() => this.#random.below(3) === 0);
     this.#listen();
   }
 
@@ -76,22 +76,22 @@ export class Saboteur {
 
   #step(name: string, host: SimHost, vm: string | null, other?: SimHost): void {
     const { world, isCalm } = this.#site;
-    if (isCalm || world.nowUs < this.#restUntilUs || this.#blows.length === 0) return;
+    if (isCalm || world.nowUs < this.#coolDownUntilUs || this.#faultActions.length === 0) return;
     const isArmed = this.#armed.get(name) ?? world.random(`step/${name}`).chance(ARMED_PERMYRIAD);
     this.#armed.set(name, isArmed);
     const random = this.#random;
-    if (!isArmed || !random.chance(STRIKE_PERMYRIAD)) return;
-    this.#restUntilUs = world.nowUs + REST_US;
-    const blow = this.#blows[random.below(this.#blows.length)] as Blow;
+    if (!isArmed || !random.chance(INJECT_PERMYRIAD)) return;
+    this.#coolDownUntilUs = world.nowUs + COOL_DOWN_US;
+    const action = this.#faultActions[random.below(this.#faultActions.length)] as FaultAction;
     const peer = other ?? world.hostAt(random.below(world.hosts.length));
     const isAtOnce = !name.startsWith('asked') && random.below(2) === 0;
     const atUs = world.nowUs + (isAtOnce ? 0 : random.between(0, 30_000));
-    world.schedule(atUs, 'fault', host.name, `${blow} at ${name}`, () => {
-      if (!this.#site.isCalm) this.#strike(blow, { host, peer, vm });
+    world.schedule(atUs, 'fault', host.name, `${action} at ${name}`, () => {
+      if (!this.#site.isCalm) this.#inject(action, { host, peer, vm });
     });
   }
 
-  #strike(blow: Blow, { host, peer, vm }: Target): void {
+  #inject(action: FaultAction, { host, peer, vm }: Target): void {
     const site = this.#site;
     const { world, copies } = site;
     const random = this.#random;
@@ -99,16 +99,16 @@ export class Saboteur {
     const after = (us: number, work: () => void): void =>
       void world.schedule(world.nowUs + us, 'fault', host.name, null, work);
     world.sometimes('a fault followed a step');
-    switch (blow) {
+    switch (action) {
       case 'restartPeer':
         return site.machine(peer).stopAgent(forUs);
       case 'powerOff':
       case 'powerOffPeer':
-        return site.machine(blow === 'powerOff' ? host : peer).powerOff(forUs, forUs % 2 === 0);
+        return site.machine(action === 'powerOff' ? host : peer).powerOff(forUs, forUs % 2 === 0);
       case 'loseBoth':
         // The agent returns to find its peer dead, and knows only what it had stored.
         site.machine(host).stopAgent(SECOND_US);
-        this.#restUntilUs += 10 * SECOND_US;
+        this.#coolDownUntilUs += 10 * SECOND_US;
         return after(random.between(0, SECOND_US), () => {
           site.machine(peer).powerOff(12 * SECOND_US, false);
         });
@@ -116,7 +116,7 @@ export class Saboteur {
       case 'hang':
       case 'cut':
       case 'stallDisk':
-        return interrupt(site, blow, host, forUs);
+        return interrupt(site, action, host, forUs);
       case 'failRecord':
         return void site.failingRecords.add(host);
       case 'killProcess':
@@ -125,7 +125,7 @@ export class Saboteur {
       case 'backUp':
         return void site.backups.set(host, backUp(host));
       case 'meddle':
-        return this.#meddle(vm);
+        return this.#beginOperatorTask(vm);
     }
   }
 }

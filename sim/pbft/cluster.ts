@@ -33,7 +33,7 @@ export interface PbftClusterOptions {
   readonly lies: readonly string[];
 }
 
-interface Carried {
+interface Envelope {
   readonly from: MemberId;
   readonly side: number;
   readonly message: Message;
@@ -76,14 +76,14 @@ export class PbftCluster {
     const sides = lie?.hasTwin ? [0, 1] : [0];
     const cores = sides.map((side) => new PbftMember(this, host, side, this.#storeOf(host, side)));
     host.state = cores[0];
-    host.on<Carried>('pbft', ({ from, side, message }) => {
+    host.on<Envelope>('pbft', ({ from, side, message }) => {
       // A Byzantine member ignores the statements that its peers remind it of after a restart.
       if (lie !== undefined && message.type === 'reminder') {
         for (const core of cores) core.receive(from, { type: 'reminder', word: null });
         return;
       }
-      const heardBy = this.liars.get(from)?.hasTwin ? side : this.#sideOf(from);
-      const core = cores.length === 1 ? cores[0] : cores[heardBy];
+      const receivingSide = this.liars.get(from)?.hasTwin ? side : this.#sideOf(from);
+      const core = cores.length === 1 ? cores[0] : cores[receivingSide];
       core?.receive(from, message);
     });
     host.on<Request<KvInput>>('kv', (request) => {
@@ -102,22 +102,22 @@ export class PbftCluster {
       !this.liars.get(to)?.hasTwin &&
       this.#sideOf(to) !== from.side;
     if (isForTwin) return;
-    const told = lie?.tell(host.random('lies'), from.id, to, message) ?? {
+    const outgoing = lie?.tell(host.random('lies'), from.id, to, message) ?? {
       messages: [message],
       delayUs: 0,
     };
     const deliver = (): void => {
-      for (const each of told.messages) {
+      for (const each of outgoing.messages) {
         if (this.#healed === null && this.#outages.loses(from.id, to, each)) continue;
-        const carried: Carried = { from: from.id, side: from.side, message: each };
-        host.send(`host-${to - 1}/pbft`, carried);
+        const envelope: Envelope = { from: from.id, side: from.side, message: each };
+        host.send(`host-${to - 1}/pbft`, envelope);
       }
     };
-    if (told.delayUs === 0) deliver();
-    else host.after(told.delayUs, 'late', deliver);
+    if (outgoing.delayUs === 0) deliver();
+    else host.after(outgoing.delayUs, 'late', deliver);
   }
 
-  halted(host: SimHost): void {
+  onHalted(host: SimHost): void {
     this.#world.sometimes('a member halted');
     const { incarnation } = host;
     this.#world.schedule(this.#world.nowUs + RESTART_US, 'restart', host.name, null, () => {

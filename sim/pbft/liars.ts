@@ -4,7 +4,13 @@
  */
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import { decodeStatement, encodeStatement } from '../../src/protocols/pbft/statement.ts';
-import type { Body, MemberId, Message, Said, Statement } from '../../src/protocols/pbft/types.ts';
+import type {
+  Body,
+  MemberId,
+  Message,
+  Statement,
+  StatementMessage,
+} from '../../src/protocols/pbft/types.ts';
 import { type Core, DOMAIN } from './group.ts';
 import { sha256, simulatedSignature } from './signing.ts';
 
@@ -12,7 +18,11 @@ export type Forge = (from: Core, to: Core, message: Message) => readonly Message
 
 const NULL_DIGEST = sha256(NULL_BATCH);
 
-export function said(member: MemberId, body: Body, beside: Partial<Said> = {}): Said {
+export function signedMessage(
+  member: MemberId,
+  body: Body,
+  beside: Partial<StatementMessage> = {},
+): StatementMessage {
   const statement = encodeStatement(DOMAIN, { member, body });
   const signed = { statement, signature: simulatedSignature(member, statement) };
   return { type: 'said', signed, batch: null, proposalSignature: null, ...beside };
@@ -31,11 +41,12 @@ export function ownStatement(member: MemberId, message: Message): Statement | nu
  */
 export function equivocating(liar: MemberId): Forge {
   return (from, to, message) => {
-    const word = from.member === liar ? ownStatement(liar, message) : null;
-    if (word === null || !('vote' in word.body) || word.body.type === 'checkpoint') return null;
+    const statement = from.member === liar ? ownStatement(liar, message) : null;
+    if (statement === null || !('vote' in statement.body) || statement.body.type === 'checkpoint')
+      return null;
     if (to.member % 2 === 0) return null;
-    const vote = { ...word.body.vote, digest: NULL_DIGEST };
-    return [said(liar, { type: word.body.type, vote })];
+    const vote = { ...statement.body.vote, digest: NULL_DIGEST };
+    return [signedMessage(liar, { type: statement.body.type, vote })];
   };
 }
 

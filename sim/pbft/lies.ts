@@ -6,51 +6,62 @@ import { dwcp } from '#wire';
 import { NULL_BATCH } from '../../src/protocols/pbft/batch.ts';
 import type { Body, Certificate, MemberId, Message } from '../../src/protocols/pbft/types.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import { ownStatement, said } from './liars.ts';
+import { ownStatement, signedMessage } from './liars.ts';
 import { sha256, simulatedSignature } from './signing.ts';
 
 export interface Lie {
   /** The member runs two cores, as in the Twins test. Each talks to half of the other members. */
   readonly hasTwin: boolean;
   /** Returns the messages to send to `to` instead of `message`, and their delay. */
-  readonly tell: (random: LabelledStream, self: MemberId, to: MemberId, message: Message) => Told;
+  readonly tell: (
+    random: LabelledStream,
+    self: MemberId,
+    to: MemberId,
+    message: Message,
+  ) => OutgoingMessages;
 }
 
-export interface Told {
+export interface OutgoingMessages {
   readonly messages: readonly Message[];
   readonly delayUs: number;
 }
 
 const NULL_DIGEST = sha256(NULL_BATCH);
-const asIs = (message: Message): Told => ({ messages: [message], delayUs: 0 });
-const withMore = (...messages: Message[]): Told => ({ messages, delayUs: 0 });
+const sendUnchanged = (message: Message): OutgoingMessages => ({ messages: [message], delayUs: 0 });
+const sendAll = (...messages: Message[]): OutgoingMessages => ({ messages, delayUs: 0 });
 /** The number of repeated entries in a forged proof, which exceeds any simulated quorum. */
-const STUFFED = 7;
-const nothing: Told = { messages: [], delayUs: 0 };
+const FORGED_PROOF_ENTRIES = 7;
+const nothing: OutgoingMessages = { messages: [], delayUs: 0 };
 /**
  * Each hoarding member's first certificate per sequence number. The key is the member's random
  * stream, which identifies it for a whole run.
  */
-const hoards = new WeakMap<LabelledStream, Map<number, Certificate>>();
+const savedCertificates = new WeakMap<LabelledStream, Map<number, Certificate>>();
 
-function changed(self: MemberId, message: Message, change: (body: Body) => Body | null): Told {
-  const word = ownStatement(self, message);
-  const body = word === null ? null : change(word.body);
-  return body === null ? asIs(message) : { messages: [said(self, body)], delayUs: 0 };
+function changed(
+  self: MemberId,
+  message: Message,
+  change: (body: Body) => Body | null,
+): OutgoingMessages {
+  const statement = ownStatement(self, message);
+  const body = statement === null ? null : change(statement.body);
+  return body === null
+    ? sendUnchanged(message)
+    : { messages: [signedMessage(self, body)], delayUs: 0 };
 }
 
 export const LIES: Readonly<Record<string, Lie>> = {
-  twin: { hasTwin: true, tell: (_random, _self, _to, message) => asIs(message) },
+  twin: { hasTwin: true, tell: (_random, _self, _to, message) => sendUnchanged(message) },
   silent: { hasTwin: false, tell: () => nothing },
   selective: {
     hasTwin: false,
-    tell: (_random, _self, to, message) => (to % 2 === 0 ? nothing : asIs(message)),
+    tell: (_random, _self, to, message) => (to % 2 === 0 ? nothing : sendUnchanged(message)),
   },
   equivocating: {
     hasTwin: false,
     tell: (_random, self, to, message) =>
       to % 2 === 0
-        ? asIs(message)
+        ? sendUnchanged(message)
         : changed(self, message, (body) => {
             if (!('vote' in body) || body.type === 'checkpoint') return null;
             return { ...body, vote: { ...body.vote, digest: NULL_DIGEST } };
@@ -61,10 +72,10 @@ export const LIES: Readonly<Record<string, Lie>> = {
     hasTwin: false,
     tell: (_random, self, _to, message) => {
       const body = ownStatement(self, message)?.body;
-      if (body?.type !== 'prePrepare') return asIs(message);
-      return withMore(
+      if (body?.type !== 'prePrepare') return sendUnchanged(message);
+      return sendAll(
         message,
-        said(self, { ...body, vote: { ...body.vote, digest: NULL_DIGEST } }),
+        signedMessage(self, { ...body, vote: { ...body.vote, digest: NULL_DIGEST } }),
       );
     },
   },
@@ -87,9 +98,9 @@ export const LIES: Readonly<Record<string, Lie>> = {
   impatient: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
-      if (!random.chance(200)) return asIs(message);
+      if (!random.chance(200)) return sendUnchanged(message);
       const view = 2 + random.below(50);
-      const spam = said(self, { type: 'viewChange', view, stable: null, prepared: [] });
+      const spam = signedMessage(self, { type: 'viewChange', view, stable: null, prepared: [] });
       return { messages: [message, spam], delayUs: 0 };
     },
   },
@@ -102,12 +113,15 @@ export const LIES: Readonly<Record<string, Lie>> = {
     tell: (_random, self, to, message) => {
       const body = ownStatement(self, message)?.body;
       if (body?.type === 'prePrepare')
-        return withMore(said(self, { ...body, type: 'prepare' }), message);
-      if (body?.type !== 'prepare' || to % 2 === 0) return asIs(message);
+        return sendAll(signedMessage(self, { ...body, type: 'prepare' }), message);
+      if (body?.type !== 'prepare' || to % 2 === 0) return sendUnchanged(message);
       const vote = { ...body.vote, digest: NULL_DIGEST };
-      const { signature } = said(self, { type: 'commit', vote }).signed;
-      const signatures = Array.from({ length: STUFFED }, () => ({ member: self, signature }));
-      return withMore(message, {
+      const { signature } = signedMessage(self, { type: 'commit', vote }).signed;
+      const signatures = Array.from({ length: FORGED_PROOF_ENTRIES }, () => ({
+        member: self,
+        signature,
+      }));
+      return sendAll(message, {
         type: 'committed',
         certificate: { vote, signatures },
         batch: NULL_BATCH,
@@ -121,15 +135,23 @@ export const LIES: Readonly<Record<string, Lie>> = {
   usurping: {
     hasTwin: false,
     tell: (random, self, _to, message) => {
-      if (message.type !== 'status' || !random.chance(300)) return asIs(message);
+      if (message.type !== 'status' || !random.chance(300)) return sendUnchanged(message);
       const view = message.view + 1;
-      const { signed } = said(self, { type: 'viewChange', view, stable: null, prepared: [] });
-      const viewChanges = Array.from({ length: STUFFED * random.below(2) }, () => signed);
+      const { signed } = signedMessage(self, {
+        type: 'viewChange',
+        view,
+        stable: null,
+        prepared: [],
+      });
+      const viewChanges = Array.from(
+        { length: FORGED_PROOF_ENTRIES * random.below(2) },
+        () => signed,
+      );
       const vote = { view, sequence: message.executed + 1, digest: NULL_DIGEST };
-      return withMore(
+      return sendAll(
         message,
-        said(self, { type: 'newView', view, viewChanges }),
-        said(self, { type: 'prePrepare', vote }),
+        signedMessage(self, { type: 'newView', view, viewChanges }),
+        signedMessage(self, { type: 'prePrepare', vote }),
       );
     },
   },
@@ -137,7 +159,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   boasting: {
     hasTwin: false,
     tell: (random, _self, _to, message) =>
-      asIs(
+      sendUnchanged(
         message.type === 'status'
           ? { ...message, view: message.view + 1 + random.below(4), active: true }
           : message,
@@ -154,8 +176,8 @@ export const LIES: Readonly<Record<string, Lie>> = {
       if (type === 'prepare' || type === 'commit') return nothing;
       return changed(self, message, (body) => {
         if (body.type !== 'viewChange') return null;
-        const hoard = hoards.get(random) ?? new Map<number, Certificate>();
-        hoards.set(random, hoard);
+        const hoard = savedCertificates.get(random) ?? new Map<number, Certificate>();
+        savedCertificates.set(random, hoard);
         const prepared = body.prepared.flatMap((newest) => {
           const oldest = hoard.get(newest.vote.sequence) ?? newest;
           hoard.set(newest.vote.sequence, oldest);
@@ -169,7 +191,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
   poisoning: {
     hasTwin: false,
     tell: (_random, _self, _to, message) =>
-      asIs(
+      sendUnchanged(
         message.type === 'chunk'
           ? { ...message, bytes: message.bytes.map((byte) => byte ^ 1) }
           : message,
@@ -184,7 +206,7 @@ export const LIES: Readonly<Record<string, Lie>> = {
         message.type !== 'said' ||
         !random.chance(1_000)
       ) {
-        return asIs(message);
+        return sendUnchanged(message);
       }
       const wire = dwcp.PbftStatement.decode(message.signed.statement);
       mutate(random, wire as unknown as Record<string, unknown>);

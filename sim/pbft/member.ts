@@ -114,7 +114,7 @@ export class PbftMember {
       case 'viewChanged':
         return this.#host.world.sometimes('a view ended');
       case 'halted':
-        return this.#cluster.halted(this.#host);
+        return this.#cluster.onHalted(this.#host);
     }
   }
 

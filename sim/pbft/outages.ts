@@ -36,7 +36,7 @@ export class Outages {
     // In every second view, drop the spared member's VIEW-CHANGE, so that the view starts without
     // the certificates that only this member has.
     if (body.type === 'viewChange') return view % 2 === 0 && from === this.#spared.get(view - 1);
-    return body.type === this.#phase && to !== this.#sparedIn(view);
+    return body.type === this.#phase && to !== this.#sparedMemberOf(view);
   }
 
   #drawNext(): void {
@@ -48,7 +48,7 @@ export class Outages {
     this.#untilUs = world.nowUs + forUs;
   }
 
-  #sparedIn(view: number): MemberId {
+  #sparedMemberOf(view: number): MemberId {
     const member = this.#spared.get(view) ?? 1 + this.#below(this.#world.hosts.length);
     this.#spared.set(view, member);
     return member;

@@ -27,8 +27,8 @@ export class PbftStore {
   }
 
   crash(chance: LabelledStream): void {
-    const kept = chance.below(this.#pending.length + 1);
-    assert(this.sync(kept).length === kept, 'a prefix is kept');
+    const survivingCount = chance.below(this.#pending.length + 1);
+    assert(this.sync(survivingCount).length === survivingCount, 'a prefix is kept');
     this.#pending.length = 0;
   }
 }

@@ -40,7 +40,7 @@ export function runTwinsCase(number: number): string | null {
   if (first === undefined) return 'nobody is honest';
   const last = group.propose(first, 'last');
   if (!group.run(PROGRESS_US, () => first.answers.has(last))) return 'no progress after healing';
-  return disagreement(honest) ?? wronged(honest);
+  return disagreement(honest) ?? findFalseConviction(honest);
 }
 
 /**
@@ -80,7 +80,7 @@ function disagreement(honest: readonly Core[]): string | null {
   return null;
 }
 
-function wronged(honest: readonly Core[]): string | null {
+function findFalseConviction(honest: readonly Core[]): string | null {
   const accused = honest
     .flatMap(({ convictions }) => convictions)
     .find((each) => each.accused !== 1);

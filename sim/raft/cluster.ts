@@ -59,11 +59,11 @@ const RESTART_US = 200_000;
  * The longest delay between an election and the request of an operator who was waiting for a
  * leader.
  */
-const IMPATIENCE_US = 50_000;
+const OPERATOR_DELAY_MAX_US = 50_000;
 const VOTERS_MIN = 3;
 const CAMPAIGN_PERMYRIAD = 1_000;
 /** The chance that an operator acts again before a change can be committed. */
-const HASTY_PERMYRIAD = 3_000;
+const EARLY_ACTION_PERMYRIAD = 3_000;
 const LEARNER_PERMYRIAD = 3_000;
 
 export class RaftCluster {
@@ -117,7 +117,7 @@ export class RaftCluster {
   }
 
   /** Restarts a replica that halted on a disk error, from the data that reached its disk. */
-  halted(host: SimHost): void {
+  onHalted(host: SimHost): void {
     this.#world.sometimes('a replica halted');
     const { incarnation } = host;
     this.#world.schedule(this.#world.nowUs + RESTART_US, 'restart', host.name, null, () => {
@@ -157,7 +157,7 @@ export class RaftCluster {
     if (through <= this.#committedThrough) return;
     const from = this.#committedThrough + 1;
     this.#committedThrough = through;
-    if (!this.watch.cares('committed')) return;
+    if (!this.watch.usesHook('committed')) return;
     const { configuration } = leader;
     const isDurableOn = (id: number, index: number, entryTerm: number): boolean =>
       this.#stores.get(id)?.holds(index, entryTerm) ?? false;
@@ -253,7 +253,7 @@ export class RaftCluster {
   elected(host: SimHost, replica: RaftReplica): void {
     const random = host.random('impatient operator');
     if (!random.chance(this.#operator?.waitingPermyriad ?? 0)) return;
-    host.after(random.below(IMPATIENCE_US), 'operator', () => this.#act(replica, random));
+    host.after(random.below(OPERATOR_DELAY_MAX_US), 'operator', () => this.#act(replica, random));
   }
 
   #act(replica: RaftReplica, random: LabelledStream): void {
@@ -294,7 +294,7 @@ export class RaftCluster {
       autoLeave: true,
     } as const;
     replica.step({ ...asked, nowUs });
-    if (!random.chance(HASTY_PERMYRIAD)) return;
+    if (!random.chance(EARLY_ACTION_PERMYRIAD)) return;
     this.#world.sometimes('an operator acted right behind a change');
     this.#act(replica, random);
   }

@@ -45,7 +45,7 @@ export class KvMachine {
       const output = session.id === command.id ? session.output : undefined;
       return { command, output, isFirst: false };
     }
-    const output = this.#do(command.input);
+    const output = this.#execute(command.input);
     this.#sessions.set(command.session, { id: command.id, output });
     return { command, output, isFirst: true };
   }
@@ -77,7 +77,7 @@ export class KvMachine {
     return machine;
   }
 
-  #do(input: KvInput): unknown {
+  #execute(input: KvInput): unknown {
     if (input.op === 'put') this.#values.set(input.key, input.value);
     if (input.op === 'delete') this.#values.delete(input.key);
     return input.op === 'get' ? this.get(input.key) : 'ok';

@@ -31,7 +31,7 @@ import { WrittenLog } from './written-log.ts';
 const FILE = 'raft-log';
 
 /** The message types that only the leader of the message's term sends. */
-const OF_LEADERS: ReadonlySet<Message['type']> = new Set([
+const LEADER_MESSAGE_TYPES: ReadonlySet<Message['type']> = new Set([
   ...(['appendRequest', 'heartbeat', 'snapshotOffer', 'snapshotChunk'] as const),
 ]);
 
@@ -50,7 +50,7 @@ export class RaftReplica implements Replica {
   readonly #machineQueue: Effect[] = [];
   readonly #inputs: Timed<Input>[] = [];
   #machine: KvMachine;
-  #held: Send[] = [];
+  #sendsAwaitingSync: Send[] = [];
   #durableToken = 0;
   #syncing = false;
   #syncCount = 0;
@@ -59,12 +59,12 @@ export class RaftReplica implements Replica {
   firstIndex: number;
   /** True while the core's effects say that the replica leads. */
   leads = false;
-  #leadsIn = 0;
+  #leaderTerm = 0;
   /** The term in the latest persist effect. */
   #term: number;
   readonly #startedUs: number;
   /** The last leader that this replica heard from, and the local time of that message. */
-  #heard = { from: 0, term: 0, atUs: 0 };
+  #lastLeaderContact = { from: 0, term: 0, atUs: 0 };
   configuration: Configuration;
 
   constructor(cluster: RaftCluster, host: SimHost, id: number, store: RaftStore) {
@@ -111,14 +111,16 @@ export class RaftReplica implements Replica {
     if (leader === this.id || !this.#host.up) return true;
     const { electionUs } = this.#cluster.timing;
     if (this.nowUs - this.#startedUs < electionUs) return true;
-    const { from, atUs } = this.#heard;
-    return from === leader && this.#heard.term === term && this.nowUs - atUs < electionUs;
+    const { from, atUs } = this.#lastLeaderContact;
+    return (
+      from === leader && this.#lastLeaderContact.term === term && this.nowUs - atUs < electionUs
+    );
   }
 
   receive(message: Message): void {
     const { from, term } = message;
-    if (OF_LEADERS.has(message.type) && term >= this.#term) {
-      this.#heard = { from, term, atUs: this.nowUs };
+    if (LEADER_MESSAGE_TYPES.has(message.type) && term >= this.#term) {
+      this.#lastLeaderContact = { from, term, atUs: this.nowUs };
       this.#promisedUntilUs = this.nowUs + this.#cluster.timing.electionUs;
     }
     this.step({ type: 'message', message, nowUs: this.nowUs });
@@ -136,13 +138,13 @@ export class RaftReplica implements Replica {
     this.#stepping = true;
     for (let next: Timed<Input> | undefined = input; next !== undefined; ) {
       const effects = this.raft.step(next);
-      if (this.leads) this.#tellCommit(effects);
+      if (this.leads) this.#reportCommit(effects);
       for (const effect of effects) this.#begin(effect);
       if (effects.some(isPersist)) {
         this.#cluster.watch.tell('counts', this, this.configuration, this.#written.configuration);
       }
-      if (next.type === 'read') this.#tellLease(effects);
-      if (next.type === 'message') this.#tellVote(next.message, effects);
+      if (next.type === 'read') this.#reportLease(effects);
+      if (next.type === 'message') this.#reportVote(next.message, effects);
       next = this.#inputs.shift();
     }
     this.#stepping = false;
@@ -157,8 +159,8 @@ export class RaftReplica implements Replica {
     switch (effect.type) {
       case 'persist':
         this.#write(effect.entries, effect.snapshot);
-        this.#cluster.watch.tell('saidCommit', this, effect.hardState.commit);
-        this.#vow(effect.hardState);
+        this.#cluster.watch.tell('reportedCommit', this, effect.hardState.commit);
+        this.#reportHardState(effect.hardState);
         this.#term = effect.hardState.term;
         this.store.write(effect);
         return this.#sync();
@@ -176,7 +178,7 @@ export class RaftReplica implements Replica {
         if ('isResting' in effect.message && effect.message.isResting)
           this.#host.world.sometimes('a follower rested');
         if (effect.after === null || effect.after <= this.#durableToken) this.#send(effect.message);
-        else this.#held.push(effect);
+        else this.#sendsAwaitingSync.push(effect);
         return;
       case 'apply':
       case 'restore':
@@ -211,7 +213,7 @@ export class RaftReplica implements Replica {
         this.leads = effect.role === 'leader';
         if (effect.role !== 'follower') this.#cluster.startsElection(this);
         if (effect.role !== 'leader') return;
-        this.#leadsIn = effect.term;
+        this.#leaderTerm = effect.term;
         this.#promisedUntilUs = 0;
         this.#cluster.watch.tell('won', this, effect.term, this.#written.configuration);
         this.#host.world.sometimes('a leader was elected');
@@ -228,7 +230,7 @@ export class RaftReplica implements Replica {
         if (effect.ok) this.#host.world.sometimes('leadership was handed over');
         return;
       case 'halted':
-        return this.#cluster.halted(this.#host);
+        return this.#cluster.onHalted(this.#host);
     }
   }
 
@@ -236,24 +238,24 @@ export class RaftReplica implements Replica {
    * Reports the commit before the effects run, because a membership change later in the same step
    * did not apply to its quorum.
    */
-  #tellCommit(effects: readonly Effect[]): void {
+  #reportCommit(effects: readonly Effect[]): void {
     let through = 0;
-    for (const effect of effects) through = Math.max(through, commitIn(effect));
-    this.#cluster.committed(this, this.#leadsIn, through);
+    for (const effect of effects) through = Math.max(through, commitIndexOf(effect));
+    this.#cluster.committed(this, this.#leaderTerm, through);
   }
 
   /**
    * Reports only reads that the lease answers at once. A read that waits for the state machine has
    * an index that stays valid under any leader.
    */
-  #tellLease(effects: readonly Effect[]): void {
+  #reportLease(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.type !== 'readReady' || effect.guarantee !== 'lease') continue;
-      this.#cluster.leased(this, this.#leadsIn, effect.index);
+      this.#cluster.leased(this, this.#leaderTerm, effect.index);
     }
   }
 
-  #tellVote(request: Message, effects: readonly Effect[]): void {
+  #reportVote(request: Message, effects: readonly Effect[]): void {
     if (request.type !== 'voteRequest') return;
     const isGranted = effects.some(
       (effect) =>
@@ -268,7 +270,7 @@ export class RaftReplica implements Replica {
   }
 
   #send(message: Message): void {
-    const vote = voteIn(message);
+    const vote = voteOf(message);
     if (vote !== null) {
       this.#cluster.watch.tell('promised', this, this.store.durableHardState, vote);
     }
@@ -316,25 +318,25 @@ export class RaftReplica implements Replica {
     const token = this.store.sync(this.#syncCount);
     if (token !== null) {
       this.#durableToken = token;
-      this.#letGo(token);
+      this.#flushSyncedSends(token);
       this.step({ type: 'persisted', token, nowUs: this.nowUs });
     }
     this.#sync();
   };
 
-  #vow(hardState: HardState): void {
+  #reportHardState(hardState: HardState): void {
     const { watch } = this.#cluster;
-    if (watch.cares('vowed')) watch.tell('vowed', this, this.store.newestHardState(), hardState);
+    if (watch.usesHook('vowed')) watch.tell('vowed', this, this.store.newestHardState(), hardState);
   }
 
   /** Sends the messages that waited for the disk, in order. */
-  #letGo(token: number): void {
-    const held = this.#held;
+  #flushSyncedSends(token: number): void {
+    const held = this.#sendsAwaitingSync;
     if (held.length === 0) return;
-    this.#held = [];
+    this.#sendsAwaitingSync = [];
     for (const send of held) {
       if (send.after === null || send.after <= token) this.#send(send.message);
-      else this.#held.push(send);
+      else this.#sendsAwaitingSync.push(send);
     }
   }
 
@@ -417,7 +419,7 @@ function isPersist({ type }: Effect): boolean {
 }
 
 /** The commit index that a leader's effect reveals, or 0 if it reveals none. */
-function commitIn(effect: Effect): number {
+function commitIndexOf(effect: Effect): number {
   switch (effect.type) {
     case 'persist':
       return effect.hardState.commit;
@@ -433,7 +435,7 @@ function commitIn(effect: Effect): number {
 }
 
 /** The vote that a message carries. A vote request implies the candidate's vote for itself. */
-function voteIn(message: Message): Vote | null {
+function voteOf(message: Message): Vote | null {
   const { type, term } = message;
   if (type === 'voteRequest') return { term, vote: message.from };
   return type === 'voteReply' && message.granted ? { term, vote: message.to } : null;

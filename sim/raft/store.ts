@@ -61,7 +61,7 @@ export class RaftStore {
     for (let done = 0; done < count; done += 1) {
       const write = this.#pending.shift();
       assert(write !== undefined, 'only what was asked for becomes durable');
-      this.#do(write);
+      this.#applyWrite(write);
       if (write.type === 'persist' || write.type === 'persistSnapshotChunk') token = write.token;
     }
     return token;
@@ -111,7 +111,7 @@ export class RaftStore {
     };
   }
 
-  #do(write: StoreWrite): void {
+  #applyWrite(write: StoreWrite): void {
     switch (write.type) {
       case 'persist':
         return this.#persist(write);

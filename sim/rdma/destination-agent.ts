@@ -17,32 +17,32 @@ import {
   type ToDestination,
   type ToSource,
 } from './messages.ts';
-import type { RdmaMove } from './move.ts';
+import type { RdmaMigration } from './migration.ts';
 import type { RdmaNic } from './nic.ts';
 import type { QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
 const COMMIT_US: readonly [number, number] = [500, 5_000];
 
-export interface DestinationSurroundings {
+export interface DestinationContext {
   readonly tcp: SimTcp;
   readonly nic: RdmaNic;
   readonly watch: RdmaWatch;
-  readonly moveOf: (number: number) => RdmaMove;
-  readonly resumed: (move: RdmaMove) => void;
+  readonly migrationByNumber: (number: number) => RdmaMigration;
+  readonly resumed: (migration: RdmaMigration) => void;
   readonly nextSession: () => number;
 }
 
 export class DestinationAgent {
   readonly #host: SimHost;
-  readonly #around: DestinationSurroundings;
+  readonly #context: DestinationContext;
   #session: DestinationSession | null = null;
 
-  constructor(host: SimHost, around: DestinationSurroundings) {
+  constructor(host: SimHost, context: DestinationContext) {
     this.#host = host;
-    this.#around = around;
-    around.tcp.listen(host, CONTROL_PORT, (end) => {
-      end.subscribe((event) => this.#onStranger(end, event));
+    this.#context = context;
+    context.tcp.listen(host, CONTROL_PORT, (end) => {
+      end.subscribe((event) => this.#onUnidentifiedConnection(end, event));
     });
   }
 
@@ -50,16 +50,16 @@ export class DestinationAgent {
    * Handles events of any connection. A reconnecting source gets its new session only once the old
    * session can no longer write to memory.
    */
-  #onStranger(end: TcpEnd, event: TcpEvent): void {
+  #onUnidentifiedConnection(end: TcpEnd, event: TcpEvent): void {
     const session = this.#session;
     if (session?.end === end) return session.on(event);
     if (event.type !== 'data') return;
     const message = event.data as ToDestination;
     if (event.damaged || message.type !== 'hello') return end.abort();
-    const move = this.#around.moveOf(message.move);
+    const migration = this.#context.migrationByNumber(message.move);
     const begin = (): void => {
       if (!end.isOpen) return;
-      this.#session = new DestinationSession(this.#host, this.#around, end, move);
+      this.#session = new DestinationSession(this.#host, this.#context, end, migration);
     };
     if (session === null) return begin();
     session.end.abort();
@@ -70,8 +70,8 @@ export class DestinationAgent {
 class DestinationSession {
   readonly end: TcpEnd;
   readonly #host: SimHost;
-  readonly #around: DestinationSurroundings;
-  readonly #move: RdmaMove;
+  readonly #context: DestinationContext;
+  readonly #migration: RdmaMigration;
   readonly #core: LinkReceiveCore;
   readonly #refusals = new RefusalLog();
   /** The queue pairs by path. An entry stays until the NIC has finished destroying it. */
@@ -79,27 +79,27 @@ class DestinationSession {
   readonly #number: number;
   #key: RdmaRegion;
   #paths = 0;
-  #isFenced = false;
+  #isSourceFrozen = false;
   #isOver = false;
 
-  constructor(host: SimHost, around: DestinationSurroundings, end: TcpEnd, move: RdmaMove) {
+  constructor(host: SimHost, context: DestinationContext, end: TcpEnd, migration: RdmaMigration) {
     this.#host = host;
-    this.#around = around;
+    this.#context = context;
     this.end = end;
-    this.#move = move;
-    this.#number = around.nextSession();
+    this.#migration = migration;
+    this.#number = context.nextSession();
     const random = host.random('session');
     const slots = random.between(2, 8);
     const windowBytes = slots * CHUNK_BYTES;
-    this.#core = new LinkReceiveCore(windowBytes, move.destination.pageCount);
-    around.watch.opens(this.#number, move.destination, slots);
-    this.#key = around.nic.register(move.destination, this.#number);
-    if (move.isCommitted) {
-      this.#say({ type: 'committed' });
+    this.#core = new LinkReceiveCore(windowBytes, migration.destination.pageCount);
+    context.watch.opens(this.#number, migration.destination, slots);
+    this.#key = context.nic.register(migration.destination, this.#number);
+    if (migration.isCommitted) {
+      this.#send({ type: 'committed' });
       return;
     }
     const grants = Array.from({ length: random.between(1, 4) }, () => this.#grant());
-    this.#say({ type: 'welcome', session: this.#number, windowBytes, grants });
+    this.#send({ type: 'welcome', session: this.#number, windowBytes, grants });
   }
 
   on(event: TcpEvent): void {
@@ -114,16 +114,16 @@ class DestinationSession {
       case 'ping':
         return;
       case 'reopen':
-        if (!this.#isFenced) this.#say({ type: 'grant', grant: this.#grant() });
+        if (!this.#isSourceFrozen) this.#send({ type: 'grant', grant: this.#grant() });
         return;
       case 'pathAsk':
         // Destroy the queue pair first. The source repeats its question, and then gets `pathGone`.
         if (this.#pairs.has(message.path)) return this.#destroy(message.path);
-        return this.#say({ type: 'pathGone', path: message.path });
+        return this.#send({ type: 'pathGone', path: message.path });
       case 'copy':
         return this.#take(message.chunk, false);
       case 'fenced':
-        return this.#fenced();
+        return this.#onSourceFrozen();
     }
   }
 
@@ -134,14 +134,14 @@ class DestinationSession {
     for (const path of this.#pairs.keys()) this.#destroy(path);
   }
 
-  #say(message: ToSource): void {
+  #send(message: ToSource): void {
     this.end.send(message, SMALL_BYTES, message.type);
   }
 
   #grant(): Grant {
     this.#paths += 1;
     const path = this.#paths;
-    const pair = this.#around.nic.queuePair();
+    const pair = this.#context.nic.queuePair();
     pair.onEvent = (event) => {
       if (event.type !== 'rung') return this.#destroy(path);
       pair.postReceive();
@@ -150,7 +150,7 @@ class DestinationSession {
     pair.toInit();
     this.#pairs.set(path, pair);
     if (!this.#key.isRegistered) {
-      this.#key = this.#around.nic.register(this.#move.destination, this.#number);
+      this.#key = this.#context.nic.register(this.#migration.destination, this.#number);
     }
     // Post only a few receives, so that the source sometimes gets "receiver not ready".
     for (let left = this.#host.random('session').between(1, 4); left > 0; left -= 1)
@@ -164,58 +164,58 @@ class DestinationSession {
     if (offer === 'new') {
       for (const [index, page] of pages.entries()) {
         if (isWritten) this.#takeWritten(seq, page, versions[index] as number);
-        else this.#land(seq, page, versions[index] as number);
+        else this.#writePage(seq, page, versions[index] as number);
       }
       this.#core.markWritten(seq);
-      this.#around.watch.credits.landed(this.#number, seq);
+      this.#context.watch.credits.onWritten(this.#number, seq);
     }
     // Send the acknowledgement before its refusals, as can happen when they use different streams.
-    this.#say({ type: 'ack', ack: this.#core.ack(), refused: this.#refusals.total() });
-    const untold = this.#refusals.tell();
-    if (untold !== null) this.#say({ type: 'refused', ...untold });
+    this.#send({ type: 'ack', ack: this.#core.ack(), refused: this.#refusals.total() });
+    const unreportedRefusals = this.#refusals.tell();
+    if (unreportedRefusals !== null) this.#send({ type: 'refused', ...unreportedRefusals });
   }
 
   #takeWritten(seq: number, page: number, told: number): void {
-    if (this.#move.destination.read(page) === told && this.#core.admitPage(page, seq)) return;
+    if (this.#migration.destination.read(page) === told && this.#core.admitPage(page, seq)) return;
     this.#host.world.sometimes('a page changed between its digest and the card');
     this.#refusals.add(page);
   }
 
-  #land(seq: number, page: number, version: number): void {
+  #writePage(seq: number, page: number, version: number): void {
     if (!this.#core.admitPage(page, seq)) return;
-    this.#around.watch.writes.placed(this.#key, page, version);
-    this.#move.destination.place(page, version);
+    this.#context.watch.writes.placed(this.#key, page, version);
+    this.#migration.destination.place(page, version);
   }
 
   #destroy(path: number): void {
     const pair = this.#pairs.get(path);
     if (pair === undefined || pair.isDestroyed) return;
-    this.#around.nic.destroy(pair, () => this.#pairs.delete(path));
-    this.#say({ type: 'closed', path });
+    this.#context.nic.destroy(pair, () => this.#pairs.delete(path));
+    this.#send({ type: 'closed', path });
   }
 
   /**
    * Deregisters the memory key while queue pairs may still exist, as `PageReceiver::Revoke` does.
    */
   #revoke(done: () => void): void {
-    this.#around.nic.deregister(this.#key, () => {
-      this.#around.watch.writes.revoked(this.#number);
+    this.#context.nic.deregister(this.#key, () => {
+      this.#context.watch.writes.revoked(this.#number);
       done();
     });
   }
 
-  #fenced(): void {
-    this.#isFenced = true;
+  #onSourceFrozen(): void {
+    this.#isSourceFrozen = true;
     this.#revoke(() => this.#commit());
   }
 
   #commit(): void {
     this.#host.after(this.#host.random('commit').between(...COMMIT_US), 'commit', () => {
       if (this.#isOver) return;
-      this.#move.isCommitted = true;
-      this.#around.watch.landings.resumes(this.#move);
-      this.#around.resumed(this.#move);
-      this.#say({ type: 'committed' });
+      this.#migration.isCommitted = true;
+      this.#context.watch.pageWrites.resumes(this.#migration);
+      this.#context.resumed(this.#migration);
+      this.#send({ type: 'committed' });
     });
   }
 }

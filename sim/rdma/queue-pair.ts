@@ -148,7 +148,7 @@ export class QueuePair {
   /** After `done`, this queue pair delivers no more writes. */
   destroy(done: () => void): void {
     this.#abandon();
-    this.host.after(this.#quietInUs() + 1, 'destroyed', done);
+    this.host.after(this.#untilLastPlacementUs() + 1, 'destroyed', done);
   }
 
   /** Destroys the queue pair, as the kernel does when its process exits. */
@@ -161,7 +161,7 @@ export class QueuePair {
   breaks(): void {
     if (this.state === 'ERROR' || this.isDestroyed) return;
     this.#modify('ERROR');
-    this.#tell({ type: 'broken' });
+    this.#emit({ type: 'broken' });
     this.#flush();
   }
 
@@ -184,11 +184,11 @@ export class QueuePair {
         const heldUs = this.#heldUs();
         this.#lastArrivalUs = Math.max(this.#lastArrivalUs, arriveUs + heldUs);
         this.#deliver(peer, this.#lastArrivalUs, 'packet', () =>
-          peer.#arrives(posted, version, this),
+          peer.#onArrival(posted, version, this),
         );
       }
     }
-    if (this.#timer === null && this.#onWire > 0) this.#retryIn(RETRY_US);
+    if (this.#timer === null && this.#onWire > 0) this.#scheduleRetry(RETRY_US);
   }
 
   /**
@@ -206,28 +206,28 @@ export class QueuePair {
     return work.from.memory.read(work.page);
   }
 
-  #retryIn(delayUs: number): void {
+  #scheduleRetry(delayUs: number): void {
     const { world } = this.host;
     if (this.#timer !== null) this.#timer.cancelled = true;
     this.#timer = world.schedule(world.nowUs + delayUs, 'retry', this.#name, null, () => {
       this.#timer = null;
-      this.#again();
+      this.#retransmit();
     });
   }
 
   /** Retransmits from the oldest unacknowledged work request on. */
-  #again(): void {
+  #retransmit(): void {
     if (this.state !== 'RTS' || this.#sendQueue.length === 0) return;
     this.#retries += 1;
     if (this.#retries > RETRIES_MAX) {
       this.host.world.sometimes('retries of a queue pair were exhausted');
-      return this.#fails('retriesExhausted');
+      return this.#fail('retriesExhausted');
     }
     this.#onWire = 0;
     this.#pump();
   }
 
-  #acked(psn: number): void {
+  #onAck(psn: number): void {
     if (this.state !== 'RTS' && this.state !== 'SQD') return;
     this.#retries = 0;
     if (this.#sendQueue[0]?.psn === undefined || this.#sendQueue[0].psn <= psn) this.#notReady = 0;
@@ -239,7 +239,7 @@ export class QueuePair {
       const peer = this.#peer as QueuePair;
       const isPlaced = peer.#lastPlacedUs < world.nowUs;
       world.sometimes('a completion came before its writes were there', !isPlaced);
-      this.#tell({ type: 'completed', work, status: 'ok' });
+      this.#emit({ type: 'completed', work, status: 'ok' });
     }
     if (this.#timer !== null) this.#timer.cancelled = true;
     this.#timer = null;
@@ -248,17 +248,17 @@ export class QueuePair {
 
   #peerNotReady(psn: number): void {
     if (this.state !== 'RTS' || this.#sendQueue.every((posted) => posted.psn !== psn)) return;
-    this.#acked(psn - 1);
+    this.#onAck(psn - 1);
     this.#notReady += 1;
     this.host.world.sometimes('a receiver was not ready');
-    if (this.#notReady > RETRIES_MAX) return this.#fails('receiverNotReady');
+    if (this.#notReady > RETRIES_MAX) return this.#fail('receiverNotReady');
     this.#onWire = Math.max(this.#onWire, 1);
-    this.#retryIn(NOT_READY_US);
+    this.#scheduleRetry(NOT_READY_US);
   }
 
-  #fails(status: WorkStatus): void {
+  #fail(status: WorkStatus): void {
     const first = this.#sendQueue.shift();
-    if (first !== undefined) this.#tell({ type: 'completed', work: first.work, status });
+    if (first !== undefined) this.#emit({ type: 'completed', work: first.work, status });
     this.breaks();
   }
 
@@ -275,16 +275,16 @@ export class QueuePair {
       const peer = this.#peer as QueuePair;
       const isDone = psn < peer.#expectedPsn;
       world.sometimes('a write was there and its completion says flushed', isDone);
-      this.#tell({ type: 'completed', work, status: 'flushed' });
+      this.#emit({ type: 'completed', work, status: 'flushed' });
     }
     this.#onWire = 0;
     this.#receives = 0;
-    this.#tell({ type: 'flushed' });
+    this.#emit({ type: 'flushed' });
   }
 
   // ---- the receiving NIC --------------------------------------------------------------------------
 
-  #arrives({ work, psn }: Posted, version: number, from: QueuePair): void {
+  #onArrival({ work, psn }: Posted, version: number, from: QueuePair): void {
     const { world } = this.host;
     if (world.network.isCut(from.host, this.host)) return;
     if (this.isDestroyed || !responds(this.state)) {
@@ -295,10 +295,10 @@ export class QueuePair {
     // A retransmission after a lost acknowledgement: acknowledge it again, but do not execute it
     // twice.
     if (psn < this.#expectedPsn)
-      return this.#answer(from, () => from.#acked(this.#expectedPsn - 1));
+      return this.#answer(from, () => from.#onAck(this.#expectedPsn - 1));
     if (work.type === 'write' && !work.to.isRegistered) {
       world.sometimes('a write met a key that was revoked');
-      this.#answer(from, () => from.state === 'RTS' && from.#fails('accessError'));
+      this.#answer(from, () => from.state === 'RTS' && from.#fail('accessError'));
       return this.breaks();
     }
     if (work.type === 'ring' && this.#receives === 0) {
@@ -307,8 +307,8 @@ export class QueuePair {
     this.#expectedPsn += 1;
     world.sometimes('a write landed whose queue pair had failed', from.state === 'ERROR');
     if (work.type === 'write') this.#place(work, version);
-    else this.#rings(work);
-    this.#answer(from, () => from.#acked(psn));
+    else this.#onRing(work);
+    this.#answer(from, () => from.#onAck(psn));
   }
 
   #place(work: Work & { readonly type: 'write' }, version: number): void {
@@ -325,9 +325,9 @@ export class QueuePair {
     });
   }
 
-  #rings({ seq, pages, versions }: Work & { readonly type: 'ring' }): void {
+  #onRing({ seq, pages, versions }: Work & { readonly type: 'ring' }): void {
     this.#receives -= 1;
-    this.#tell({ type: 'rung', seq, pages, versions });
+    this.#emit({ type: 'rung', seq, pages, versions });
   }
 
   #answer(to: QueuePair, act: () => void): void {
@@ -342,7 +342,7 @@ export class QueuePair {
   // -------------------------------------------------------------------------------------------------
 
   /** Delivers an event to the process, after all earlier placements and events. */
-  #tell(event: QueuePairEvent): void {
+  #emit(event: QueuePairEvent): void {
     const { world } = this.host;
     if (this.isDestroyed) return;
     const delayUs = this.host.random('completions').between(...COMPLETE_US);
@@ -354,7 +354,7 @@ export class QueuePair {
     });
   }
 
-  #quietInUs(): number {
+  #untilLastPlacementUs(): number {
     return Math.max(0, this.#lastPlacedUs - this.host.world.nowUs);
   }
 

@@ -21,13 +21,13 @@ import type { RdmaRegion } from './region.ts';
 const TCP_PATH = 0;
 const TICK_US = 20_000;
 
-export interface SenderSurroundings {
+export interface SenderContext {
   readonly nic: RdmaNic;
   readonly region: RdmaRegion;
   readonly watch: RdmaWatch;
   readonly windowBytes: number;
-  readonly say: (message: ToDestination) => void;
-  readonly batchLanded: () => void;
+  readonly send: (message: ToDestination) => void;
+  readonly onBatchWritten: () => void;
   readonly pathLost: () => void;
 }
 
@@ -38,10 +38,10 @@ interface Staged {
 }
 
 export class RdmaSender {
-  readonly #around: SenderSurroundings;
+  readonly #context: SenderContext;
   readonly #core: LinkSendCore;
   readonly #batches: PageBatches;
-  readonly #held = new HeldPaths();
+  readonly #heldPaths = new HeldPaths();
   /** The paths that are up, each with our own queue pair. */
   readonly #paths = new Map<number, Grant>();
   readonly #staged = new Map<number, Staged>();
@@ -49,11 +49,11 @@ export class RdmaSender {
   #isOnTcp = false;
   #isClosed = false;
 
-  constructor(around: SenderSurroundings) {
-    this.#around = around;
-    this.#core = new LinkSendCore(around.windowBytes);
-    this.#core.acked(0, around.windowBytes, []);
-    this.#batches = new PageBatches(around.region.memory.pageCount);
+  constructor(context: SenderContext) {
+    this.#context = context;
+    this.#core = new LinkSendCore(context.windowBytes);
+    this.#core.acked(0, context.windowBytes, []);
+    this.#batches = new PageBatches(context.region.memory.pageCount);
     this.#tick();
   }
 
@@ -63,9 +63,9 @@ export class RdmaSender {
   }
 
   open({ path, pair: theirs, key }: Grant): void {
-    const pair = this.#around.nic.queuePair();
+    const pair = this.#context.nic.queuePair();
     pair.onEvent = (event) => {
-      if (event.type !== 'completed' || event.status !== 'ok') return this.#down(path);
+      if (event.type !== 'completed' || event.status !== 'ok') return this.#onPathDown(path);
       const { seq } = event.work;
       this.#sometimes(
         'completions came in another order than their chunks',
@@ -80,14 +80,14 @@ export class RdmaSender {
     this.#paths.set(path, { path, pair, key });
   }
 
-  hear(message: ToSource): void {
+  receive(message: ToSource): void {
     if (message.type === 'grant') this.open(message.grant);
-    if (message.type === 'closed') this.#down(message.path);
-    if (message.type === 'ack') this.#acked(message);
+    if (message.type === 'closed') this.#onPathDown(message.path);
+    if (message.type === 'ack') this.#onAck(message);
     if (message.type === 'refused') {
       assert(this.#batches.refused(message.first, message.pages), 'only named pages are refused');
     }
-    if (message.type === 'pathGone' && this.#held.gone(message.path) !== null) {
+    if (message.type === 'pathGone' && this.#heldPaths.gone(message.path) !== null) {
       this.#sometimes('the destination said that a queue pair was drained', true);
       this.#core.settled(message.path);
     }
@@ -99,7 +99,7 @@ export class RdmaSender {
    * it.
    */
   close(): void {
-    const { nic, region } = this.#around;
+    const { nic, region } = this.#context;
     this.#isClosed = true;
     this.#sometimes('a session ended with work outstanding', this.#staged.size > 0);
     for (const { pair } of this.#paths.values()) nic.destroy(pair, () => {});
@@ -107,7 +107,7 @@ export class RdmaSender {
     nic.deregister(region, () => {});
   }
 
-  #acked({ ack, refused }: ToSource & { readonly type: 'ack' }): void {
+  #onAck({ ack, refused }: ToSource & { readonly type: 'ack' }): void {
     const released = this.#core.acked(ack.cumulative, ack.creditBytes, ack.written);
     assert(released !== null, 'only sent chunks are acknowledged');
     for (const seq of released) {
@@ -119,29 +119,30 @@ export class RdmaSender {
     this.#batches.told(refused);
   }
 
-  #down(path: number): void {
+  #onPathDown(path: number): void {
     const ours = this.#paths.get(path);
     if (ours === undefined) return;
     this.#paths.delete(path);
-    this.#around.nic.destroy(ours.pair, () => {});
+    this.#context.nic.destroy(ours.pair, () => {});
     this.#core.streamDown(path);
-    if (this.#core.holdsBack(path)) this.#held.hold(path);
-    this.#around.pathLost();
+    if (this.#core.holdsBack(path)) this.#heldPaths.hold(path);
+    this.#context.pathLost();
     this.#advance();
   }
 
   #tick(): void {
     if (this.#isClosed) return;
-    const { host } = this.#around.nic;
-    const due = (): number | null => this.#held.nextAsk(host.world.nowUs);
-    for (let path = due(); path !== null; path = due()) this.#around.say({ type: 'pathAsk', path });
+    const { host } = this.#context.nic;
+    const due = (): number | null => this.#heldPaths.nextAsk(host.world.nowUs);
+    for (let path = due(); path !== null; path = due())
+      this.#context.send({ type: 'pathAsk', path });
     host.after(TICK_US, 'tick', () => this.#tick());
   }
 
   #advance(): void {
     const core = this.#core;
     for (let left = this.#batches.takeWrittenChunks(core.cumulative()); left > 0; left -= 1)
-      this.#around.batchLanded();
+      this.#context.onBatchWritten();
     for (
       let seq = core.pullReinjection(TCP_PATH);
       seq !== 0;
@@ -179,16 +180,16 @@ export class RdmaSender {
    * copied over TCP.
    */
   #post(seq: number, pages: readonly number[], way: Grant | null): void {
-    const { region: from, watch, say } = this.#around;
+    const { region: from, watch, send } = this.#context;
     const chunk: Chunk = { seq, pages, versions: pages.map((page) => from.memory.read(page)) };
     watch.posted(from.session, chunk, way !== null);
-    if (way === null) return say({ type: 'copy', chunk });
+    if (way === null) return send({ type: 'copy', chunk });
     const writes = pages.map((page) => ({ type: 'write', from, to: way.key, page, seq }) as const);
     way.pair.postSend([...writes, { type: 'ring', ...chunk }]);
   }
 
   #sometimes(label: string, hit: boolean): void {
-    this.#around.nic.host.world.sometimes(label, hit);
+    this.#context.nic.host.world.sometimes(label, hit);
   }
 }
 

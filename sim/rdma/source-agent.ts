@@ -11,7 +11,7 @@ import {
   type ToDestination,
   type ToSource,
 } from './messages.ts';
-import type { RdmaMove } from './move.ts';
+import type { RdmaMigration } from './migration.ts';
 import type { RdmaNic } from './nic.ts';
 import { RdmaSender } from './sender.ts';
 
@@ -23,31 +23,31 @@ const ROUNDS: readonly [number, number] = [1, 4];
 /** The chance that a round begins while the previous round is still in flight. */
 const OVERLAP_PERMYRIAD = 3_000;
 
-export interface SourceSurroundings {
+export interface SourceContext {
   readonly tcp: SimTcp;
   readonly nic: RdmaNic;
   readonly watch: RdmaWatch;
   /** Returns the current migration, which changes after each commit. */
-  readonly move: () => RdmaMove;
-  readonly committed: (move: RdmaMove) => void;
+  readonly migration: () => RdmaMigration;
+  readonly committed: (migration: RdmaMigration) => void;
 }
 
 export class SourceAgent {
   readonly #host: SimHost;
-  readonly #around: SourceSurroundings;
+  readonly #context: SourceContext;
 
-  constructor(host: SimHost, around: SourceSurroundings) {
+  constructor(host: SimHost, context: SourceContext) {
     this.#host = host;
-    this.#around = around;
+    this.#context = context;
     this.#dialLater(0);
   }
 
   #dialLater(afterUs: number): void {
     this.#host.after(afterUs, 'dial', () => {
       const address = { host: this.#host.world.hostAt(1).name, port: CONTROL_PORT };
-      this.#around.tcp.dial(this.#host, address, (end) => {
+      this.#context.tcp.dial(this.#host, address, (end) => {
         if (end === null) return this.#dialLater(REDIAL_US);
-        new SourceSession(this.#host, this.#around, end, () => this.#dialLater(REDIAL_US));
+        new SourceSession(this.#host, this.#context, end, () => this.#dialLater(REDIAL_US));
       });
     });
   }
@@ -56,70 +56,70 @@ export class SourceAgent {
 /** The part of a migration that runs over one TCP connection. */
 class SourceSession {
   readonly #host: SimHost;
-  readonly #around: SourceSurroundings;
+  readonly #context: SourceContext;
   readonly #end: TcpEnd;
-  readonly #move: RdmaMove;
+  readonly #migration: RdmaMigration;
   readonly #ended: () => void;
   #sender: RdmaSender | null = null;
   /** The number of rounds that were sent but are not fully acknowledged. */
-  #underWay = 0;
+  #roundsInFlight = 0;
   #isThinking = false;
   #roundsLeft: number;
   #isLast = false;
   #isOver = false;
 
-  constructor(host: SimHost, around: SourceSurroundings, end: TcpEnd, ended: () => void) {
+  constructor(host: SimHost, context: SourceContext, end: TcpEnd, ended: () => void) {
     this.#host = host;
-    this.#around = around;
+    this.#context = context;
     this.#end = end;
     this.#ended = ended;
-    this.#move = around.move();
+    this.#migration = context.migration();
     this.#roundsLeft = host.random('rounds').between(...ROUNDS);
-    end.subscribe((event) => this.#on(event));
-    this.#say({ type: 'hello', move: this.#move.number });
+    end.subscribe((event) => this.#onEvent(event));
+    this.#sendMessage({ type: 'hello', move: this.#migration.number });
     this.#pingLater();
   }
 
   #pingLater(): void {
     this.#host.after(PING_US, 'ping', () => {
       if (this.#isOver) return;
-      this.#say({ type: 'ping' });
+      this.#sendMessage({ type: 'ping' });
       this.#pingLater();
     });
   }
 
-  #say(message: ToDestination): void {
+  #sendMessage(message: ToDestination): void {
     this.#end.send(message, message.type === 'copy' ? CHUNK_BYTES : SMALL_BYTES, message.type);
   }
 
-  #on(event: TcpEvent): void {
+  #onEvent(event: TcpEvent): void {
     if (event.type === 'writable' || this.#isOver) return;
-    if (event.type !== 'data' || event.damaged) return this.#over();
+    if (event.type !== 'data' || event.damaged) return this.#finish();
     const message = event.data as ToSource;
-    if (message.type === 'welcome') return this.#welcomed(message);
-    if (message.type !== 'committed') return this.#sender?.hear(message);
-    this.#around.committed(this.#move);
-    this.#over();
+    if (message.type === 'welcome') return this.#onWelcome(message);
+    if (message.type !== 'committed') return this.#sender?.receive(message);
+    this.#context.committed(this.#migration);
+    this.#finish();
   }
 
-  #welcomed({ session, windowBytes, grants }: ToSource & { readonly type: 'welcome' }): void {
-    const { nic, watch } = this.#around;
-    watch.landings.begins();
+  #onWelcome({ session, windowBytes, grants }: ToSource & { readonly type: 'welcome' }): void {
+    const { nic, watch } = this.#context;
+    watch.pageWrites.begins();
     this.#sender = new RdmaSender({
       nic,
       watch,
       windowBytes,
-      region: nic.register(this.#move.source, session),
-      say: (message) => this.#say(message),
-      batchLanded: () => this.#roundLanded(),
+      region: nic.register(this.#migration.source, session),
+      send: (message) => this.#sendMessage(message),
+      onBatchWritten: () => this.#onRoundWritten(),
       pathLost: () => this.#reopenLater(),
     });
     for (const grant of grants) this.#sender.open(grant);
-    this.#isLast = this.#move.isStopped;
-    this.#send(this.#move.source.allPages());
+    this.#isLast = this.#migration.isStopped;
+    this.#send(this.#migration.source.allPages());
   }
 
-  #over(): void {
+  #finish(): void {
     this.#isOver = true;
     this.#end.abort();
     this.#sender?.close();
@@ -128,15 +128,15 @@ class SourceSession {
 
   #reopenLater(): void {
     this.#host.after(this.#host.random('reopen').between(...REOPEN_US), 'reopen', () => {
-      if (!this.#isOver) this.#say({ type: 'reopen' });
+      if (!this.#isOver) this.#sendMessage({ type: 'reopen' });
     });
   }
 
-  #roundLanded(): void {
-    this.#around.watch.landings.landed(this.#move);
-    this.#underWay -= 1;
-    if (this.#underWay > 0) return;
-    if (this.#isLast) this.#say({ type: 'fenced' });
+  #onRoundWritten(): void {
+    this.#context.watch.pageWrites.onWritten(this.#migration);
+    this.#roundsInFlight -= 1;
+    if (this.#roundsInFlight > 0) return;
+    if (this.#isLast) this.#sendMessage({ type: 'fenced' });
     else this.#roundLater();
   }
 
@@ -148,18 +148,18 @@ class SourceSession {
       this.#isThinking = false;
       this.#roundsLeft -= 1;
       if (this.#roundsLeft <= 0) {
-        this.#move.isStopped = true;
-        this.#move.source.isRunning = false;
+        this.#migration.isStopped = true;
+        this.#migration.source.isRunning = false;
         this.#isLast = true;
       }
-      this.#send(this.#move.source.scan());
+      this.#send(this.#migration.source.scan());
     });
   }
 
   #send(pages: readonly number[]): void {
-    this.#around.watch.landings.sends(this.#move, pages);
-    this.#host.world.sometimes('two rounds were under way', this.#underWay > 0);
-    this.#underWay += 1;
+    this.#context.watch.pageWrites.sends(this.#migration, pages);
+    this.#host.world.sometimes('two rounds were under way', this.#roundsInFlight > 0);
+    this.#roundsInFlight += 1;
     this.#sender?.send(pages);
     if (this.#host.random('rounds').chance(OVERLAP_PERMYRIAD)) this.#roundLater();
   }

@@ -60,7 +60,7 @@ const DEFAULT_OPTIONS: Partial<GroupOptions> = {
  * The random draws for one operation. `input` is chosen only at call time, from the state known to
  * the asked host.
  */
-interface Asked {
+interface DrawnRequest {
   readonly draw: number;
   readonly serial: number;
   readonly other: number;
@@ -76,7 +76,7 @@ class ClusterRun {
   readonly group: SimGroup;
   readonly #world: World;
   /** The requests already received, so that a duplicate from the network is ignored. */
-  readonly #heard = new Set<string>();
+  readonly #receivedRequests = new Set<string>();
   readonly #crowdAt: number;
   #answeredBefore: number | null = null;
   #executedBefore: number | null = null;
@@ -95,8 +95,8 @@ class ClusterRun {
     host.on<Question>('owner', ({ from, input }) => {
       // A real caller submits each command once. A network duplicate would take effect twice, and
       // the history would no longer be linearizable.
-      if (this.#heard.has(from)) return;
-      this.#heard.add(from);
+      if (this.#receivedRequests.has(from)) return;
+      this.#receivedRequests.add(from);
       if (input.op === 'read') return this.#read(host, member, input.vm, from);
       member.ownership.propose(input.command, TIMEOUT_MS, (outcome) => {
         if (outcome.ok) host.send(from, outputOf(outcome.value));
@@ -131,14 +131,14 @@ class ClusterRun {
     return true;
   }
 
-  perform(node: SimHost, id: number, asked: Asked, done: (output: unknown) => void): void {
+  perform(node: SimHost, id: number, asked: DrawnRequest, done: (output: unknown) => void): void {
     const { hosts } = this.#world;
     const host = hosts[asked.other % hosts.length] as SimHost;
     const known = this.group.member(host)?.ownership ?? null;
     if (asked.serial === this.#crowdAt) this.group.crowd();
     if (known !== null && asked.serial % PASS_EVERY === 0) this.#pass(host.name, known);
     const vm = `vm-${asked.serial % VMS}`;
-    asked.input = chosen(asked, vm, host.name, hosts, known?.get(vm) ?? null);
+    asked.input = chooseCommand(asked, vm, host.name, hosts, known?.get(vm) ?? null);
     node.on<OwnershipOutput>(`${id}`, done);
     const question: Question = { from: `${node.name}/${id}`, input: asked.input };
     node.send(`${host.name}/owner`, question);
@@ -162,7 +162,7 @@ class ClusterRun {
    * Whether clients get answers again, and every undamaged member has applied the commands executed
    * up to that point.
    */
-  progressed({ clients }: Run<Asked>): boolean {
+  progressed({ clients }: Run<DrawnRequest>): boolean {
     this.#answeredBefore ??= clients.answered;
     if (clients.answered < this.#answeredBefore + ANSWERS_AFTER_HEALING) return false;
     const { group } = this;
@@ -178,7 +178,7 @@ class ClusterRun {
     });
   }
 
-  stuck({ clients }: Run<Asked>): string {
+  stuck({ clients }: Run<DrawnRequest>): string {
     const answers = clients.answered - (this.#answeredBefore ?? 0);
     const members = this.#world.hosts
       .map((host) => {
@@ -209,7 +209,7 @@ class ClusterRun {
 
 export function clusterScenario(
   change: Partial<GroupOptions> & { readonly name?: string } = {},
-): Scenario<Asked> {
+): Scenario<DrawnRequest> {
   const { name = 'cluster', ...options } = change;
   const runs = new WeakMap<World, ClusterRun>();
   const runOf = (world: World): ClusterRun => {
@@ -219,8 +219,10 @@ export function clusterScenario(
     runs.set(world, run);
     return run;
   };
-  const rule = (label: string, look: (run: ClusterRun) => string | null): Checker<Run<Asked>> =>
-    checkers.invariant(label, ({ world }) => look(runOf(world)));
+  const rule = (
+    label: string,
+    check: (run: ClusterRun) => string | null,
+  ): Checker<Run<DrawnRequest>> => checkers.invariant(label, ({ world }) => check(runOf(world)));
   return {
     name,
     depth: 'log and actors',
@@ -229,13 +231,13 @@ export function clusterScenario(
     boot: (host) => runOf(host.world).group.boot(host),
     stateOf: (host) => runs.get(host.world)?.group.member(host)?.status,
     clients: {
-      next: (random: LabelledStream, serial: number): Asked => ({
+      next: (random: LabelledStream, serial: number): DrawnRequest => ({
         draw: random.below(100),
         serial,
         other: random.below(1_000),
         input: { op: 'read', vm: '' },
       }),
-      perform: (node: SimHost, { id, input }: ClientCall<Asked>, done) => {
+      perform: (node: SimHost, { id, input }: ClientCall<DrawnRequest>, done) => {
         runOf(node.world).perform(node, id, input, done);
       },
     },
@@ -250,9 +252,9 @@ export function clusterScenario(
     models: MODELS,
     faultyHostsMax: 3,
     checkers: [
-      rule('group-log', ({ group }) => group.log.look()?.message ?? null),
-      rule('epochs', ({ group }) => group.epochs.look()?.message ?? null),
-      { name: 'same-state', audit: ({ world }) => found(runOf(world).differentStates()) },
+      rule('group-log', ({ group }) => group.log.check()?.message ?? null),
+      rule('epochs', ({ group }) => group.epochs.check()?.message ?? null),
+      { name: 'same-state', audit: ({ world }) => toFinding(runOf(world).differentStates()) },
       linearizableOwnership(),
     ],
     progressed: (run) => runOf(run.world).progressed(run),
@@ -267,7 +269,7 @@ export function clusterScenario(
   };
 }
 
-function linearizableOwnership(): Checker<Run<Asked>> {
+function linearizableOwnership(): Checker<Run<DrawnRequest>> {
   const checker = checkers.linearizability(ownershipModel);
   return {
     name: checker.name,
@@ -278,12 +280,12 @@ function linearizableOwnership(): Checker<Run<Asked>> {
   };
 }
 
-function found(message: string | null): { readonly message: string } | null {
+function toFinding(message: string | null): { readonly message: string } | null {
   return message === null ? null : { message };
 }
 
-function chosen(
-  { draw, serial }: Asked,
+function chooseCommand(
+  { draw, serial }: DrawnRequest,
   vm: string,
   self: string,
   hosts: readonly SimHost[],

@@ -6,14 +6,14 @@ import type { World } from '../world/world.ts';
 import { type MigrationInput, migrationScenario } from './migration.ts';
 
 const CHAOS_US = 30_000_000;
-const WISH_LASTS_US = 4_000_000;
+const CHANGE_REQUEST_TTL_US = 4_000_000;
 const ASK_EVERY_US = 700_000;
 /** A fifth host has no vote. */
 const VOTERS = ['host-0', 'host-1', 'host-2', 'host-3'];
 
 export function erasScenario(): Scenario<MigrationInput> {
   const nodes = new WeakMap<SimHost, SpawnedNode>();
-  const moves = migrationScenario({
+  const migrationWorkload = migrationScenario({
     name: 'eras',
     voters: VOTERS,
     onStarted: (host, node) => {
@@ -25,11 +25,11 @@ export function erasScenario(): Scenario<MigrationInput> {
       if (accused !== undefined)
         world.violate('nobody-honest-accused', `${host.name} convicts ${accused}`);
       if (era === undefined) return;
-      const isMoving = nodes
+      const isMigrating = nodes
         .get(host)
         ?.ownership.list()
         .some(({ migration }) => migration !== null);
-      world.sometimes(`${engine} began during a move`, isMoving === true);
+      world.sometimes(`${engine} began during a move`, isMigrating === true);
     },
   });
   const standings = ({ hosts }: World): readonly string[] =>
@@ -40,7 +40,7 @@ export function erasScenario(): Scenario<MigrationInput> {
   const isUnited = (world: World): boolean =>
     standings(world).every((each, _, [first]) => each === first && /^raft \d+ works$/.test(each));
   return {
-    ...moves,
+    ...migrationWorkload,
     describe: 'whole agents move VMs while their group changes between Raft and PBFT',
     hosts: VOTERS.length,
     vary: (random) => ({
@@ -48,11 +48,11 @@ export function erasScenario(): Scenario<MigrationInput> {
       workload: { clients: 3, operations: 500 },
     }),
     timing: { chaosUs: CHAOS_US, progressUs: 90_000_000 },
-    progressed: (run) => moves.progressed?.(run) === true && isUnited(run.world),
+    progressed: (run) => migrationWorkload.progressed?.(run) === true && isUnited(run.world),
     unrecoverable: (run) => {
       const { world } = run;
       if (!isUnited(world)) world.violate('one-era', standings(world).join('; '));
-      return moves.unrecoverable?.(run) ?? null;
+      return migrationWorkload.unrecoverable?.(run) ?? null;
     },
     probes: ['a migration committed', 'pbft began during a move', 'raft began during a move'],
   };
@@ -66,7 +66,7 @@ function operate(host: SimHost, node: SpawnedNode): void {
   host.after(ASK_EVERY_US, 'operator', () => {
     const { nowUs } = host.world;
     const engine =
-      nowUs < CHAOS_US && Math.floor(nowUs / WISH_LASTS_US) % 2 === 1 ? 'pbft' : 'raft';
+      nowUs < CHAOS_US && Math.floor(nowUs / CHANGE_REQUEST_TTL_US) % 2 === 1 ? 'pbft' : 'raft';
     node.changes.tell({ type: 'change', change: { type: 'consensus', engine }, done: () => {} });
     operate(host, node);
   });

@@ -16,7 +16,7 @@ import type { World } from '../world/world.ts';
 const SMALL = [3, 5, 8, 12, 20, 30] as const;
 const LARGE = [50, 100, 200, 1_000] as const;
 const LARGE_SHARE = 8;
-const LOOK_EVERY_US = 1_000_000;
+const POLL_INTERVAL_US = 1_000_000;
 
 export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
   const fleets = new WeakMap<World, Fleet>();
@@ -29,19 +29,19 @@ export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
    * Runs `look` once per simulated second. Checkers are called after every event, and inspecting
    * all hosts that often is too slow.
    */
-  const eachSecond = <T>(look: (fleet: Fleet) => T, between: T): ((run: Run) => T) => {
-    let looked: World | null = null;
+  const eachSecond = <T>(check: (fleet: Fleet) => T, between: T): ((run: Run) => T) => {
+    let checkedWorld: World | null = null;
     let nextUs = 0;
     return ({ world }) => {
-      if (world === looked && world.nowUs < nextUs) return between;
-      looked = world;
-      nextUs = world.nowUs + LOOK_EVERY_US;
-      return look(fleetIn(world));
+      if (world === checkedWorld && world.nowUs < nextUs) return between;
+      checkedWorld = world;
+      nextUs = world.nowUs + POLL_INTERVAL_US;
+      return check(fleetIn(world));
     };
   };
-  const checker = (name: string, look: (fleet: Fleet) => Finding | null): Checker<Run> => ({
+  const checker = (name: string, check: (fleet: Fleet) => Finding | null): Checker<Run> => ({
     name,
-    onEvent: eachSecond(look, null),
+    onEvent: eachSecond(check, null),
   });
   return {
     name: 'fleet',

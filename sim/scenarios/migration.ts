@@ -94,7 +94,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
     progressed: ({ world }) => {
       const run = runOf(world);
       if (!run.progressed()) return false;
-      const untrue = run.imageRecords.lookWhenHealed();
+      const untrue = run.imageRecords.checkWhenHealed();
       if (untrue !== null) world.violate('image-records', untrue);
       return true;
     },

@@ -32,8 +32,8 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
     onRun?.(run);
     return run;
   };
-  const rule = (name: string, look: (run: OperationsRun) => string | null): Checker<Run<null>> =>
-    checkers.invariant(name, ({ world }) => look(runOf(world)));
+  const rule = (name: string, check: (run: OperationsRun) => string | null): Checker<Run<null>> =>
+    checkers.invariant(name, ({ world }) => check(runOf(world)));
   return {
     name: 'operations',
     depth: 'whole agents',
@@ -61,14 +61,14 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
     checkers: [
       // This must come first, because it records process starts and exits in the journal for the
       // other checkers.
-      rule('copies', ({ site }) => site.copies.look() ?? null),
-      rule('one-runner', ({ checks }) => checks.oneRunner.look()?.message ?? null),
-      rule('last-write', ({ checks }) => checks.lastWrite.look()),
-      rule('held-copies', ({ checks }) => checks.heldCopies.look()),
+      rule('copies', ({ site }) => site.copies.poll() ?? null),
+      rule('one-runner', ({ checks }) => checks.oneRunner.check()?.message ?? null),
+      rule('last-write', ({ checks }) => checks.lastWrite.check()),
+      rule('held-copies', ({ checks }) => checks.heldCopies.check()),
       rule('devices-left', ({ site }) => frozenTooEarly(site.agents.log)),
       rule('ledger', ({ site }) => site.agents.ledger.finding),
-      rule('landings', ({ site }) => site.agents.landings.look()?.message ?? null),
-      rule('nonces', ({ site }) => site.agents.nonces.look()?.message ?? null),
+      rule('landings', ({ site }) => site.agents.pageWrites.check()?.message ?? null),
+      rule('nonces', ({ site }) => site.agents.nonces.check()?.message ?? null),
     ],
     progressed: ({ world, clients }) => {
       clients.dismiss();

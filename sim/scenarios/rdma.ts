@@ -7,7 +7,7 @@ import { checkers } from '../checkers/checkers.ts';
 import { RdmaWatch } from '../checkers/rdma/watch.ts';
 import { DestinationAgent } from '../rdma/destination-agent.ts';
 import type { VersionedMemory } from '../rdma/memory.ts';
-import { RdmaMove } from '../rdma/move.ts';
+import { RdmaMigration } from '../rdma/migration.ts';
 import { RdmaNic } from '../rdma/nic.ts';
 import { SourceAgent } from '../rdma/source-agent.ts';
 import { SimTcp } from '../transport/tcp.ts';
@@ -23,7 +23,7 @@ const FAULTS: readonly FaultKind[] = [
 const PAGES: readonly [number, number] = [8, 32];
 const WRITE_EVERY_US: readonly [number, number] = [500, 5_000];
 /** The time that a guest runs at its destination, where late writes would hit its memory. */
-const RUNS_ON_US = 1_000_000;
+const RUN_AT_DESTINATION_US = 1_000_000;
 /** Commits after healing that count as progress. */
 const PROGRESS_COMMITS = 2;
 
@@ -32,7 +32,7 @@ class RdmaRun {
   readonly #world: World;
   readonly #tcp: SimTcp;
   readonly #nics: readonly RdmaNic[];
-  readonly #moves: RdmaMove[] = [];
+  readonly #migrations: RdmaMigration[] = [];
   #sessions = 0;
   #version = 0;
   #commits = 0;
@@ -42,7 +42,7 @@ class RdmaRun {
     this.#world = world;
     this.#tcp = new SimTcp(world);
     this.#nics = world.hosts.map((host) => new RdmaNic(host, this.watch));
-    this.#nextMove();
+    this.#startNextMigration();
     world.faultHandlers.set('reset', (fault) => this.#breakPair(fault));
     world.faultHandlers.set('guest-kill', (fault) => this.#revokeKey(fault));
   }
@@ -56,8 +56,8 @@ class RdmaRun {
         tcp,
         nic,
         watch,
-        move: () => this.#moves.at(-1) as RdmaMove,
-        committed: (move) => this.#committed(move),
+        migration: () => this.#migrations.at(-1) as RdmaMigration,
+        committed: (migration) => this.#committed(migration),
       });
       return;
     }
@@ -65,7 +65,7 @@ class RdmaRun {
       tcp,
       nic,
       watch,
-      moveOf: (number) => this.#moves[number] as RdmaMove,
+      migrationByNumber: (number) => this.#migrations[number] as RdmaMigration,
       resumed: ({ destination }) => this.#runs(destination),
       nextSession: () => {
         this.#sessions += 1;
@@ -80,28 +80,31 @@ class RdmaRun {
   }
 
   get finalState(): unknown {
-    return this.#moves.map(({ source, destination }) => [source.versions, destination.versions]);
+    return this.#migrations.map(({ source, destination }) => [
+      source.versions,
+      destination.versions,
+    ]);
   }
 
-  #nextMove(): void {
+  #startNextMigration(): void {
     const random = this.#world.random('moves');
-    const move = new RdmaMove(this.#moves.length, random.between(...PAGES));
-    this.#moves.push(move);
-    this.#runs(move.source);
+    const migration = new RdmaMigration(this.#migrations.length, random.between(...PAGES));
+    this.#migrations.push(migration);
+    this.#runs(migration.source);
   }
 
   /**
    * Starts the next migration. A commit may be reported again by a later session, which is ignored.
    */
-  #committed(move: RdmaMove): void {
-    if (this.#moves.at(-1) !== move) return;
+  #committed(migration: RdmaMigration): void {
+    if (this.#migrations.at(-1) !== migration) return;
     this.#commits += 1;
     this.#world.sometimes('a guest moved');
     const { nowUs } = this.#world;
-    this.#world.schedule(nowUs + RUNS_ON_US, 'guest', 'guest', null, () => {
-      move.destination.isRunning = false;
+    this.#world.schedule(nowUs + RUN_AT_DESTINATION_US, 'guest', 'guest', null, () => {
+      migration.destination.isRunning = false;
     });
-    this.#nextMove();
+    this.#startNextMigration();
   }
 
   /** Starts the guest's workload, which writes to `memory` for as long as the guest runs there. */
@@ -151,8 +154,8 @@ export function rdmaScenario(): Scenario {
     runs.set(world, run);
     return run;
   };
-  const rule = (name: string, look: (watch: RdmaWatch) => string | null): Checker<Run> =>
-    checkers.invariant(name, ({ world }) => look(runOf(world).watch));
+  const rule = (name: string, check: (watch: RdmaWatch) => string | null): Checker<Run> =>
+    checkers.invariant(name, ({ world }) => check(runOf(world).watch));
   return {
     name: 'rdma',
     depth: 'core',
@@ -171,7 +174,7 @@ export function rdmaScenario(): Scenario {
       rule('rdma-regions', ({ regions }) => regions.finding),
       rule('rdma-paths', ({ paths }) => paths.finding),
       rule('rdma-writes', ({ writes }) => writes.finding),
-      rule('rdma-landings', ({ landings }) => landings.finding),
+      rule('rdma-landings', ({ pageWrites }) => pageWrites.finding),
       rule('rdma-credits', ({ credits }) => credits.finding),
     ],
     progressed: ({ world }) => runOf(world).progressed(),

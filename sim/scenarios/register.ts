@@ -174,7 +174,7 @@ function perform(
   const from = `${node.name}/${id}`;
   let newest = NOTHING;
   let ask: Ask = { type: 'query', id, from };
-  const heard = new Set<string>();
+  const received = new Set<string>();
   let finished = false;
   const send = (): void => {
     if (finished) return;
@@ -188,15 +188,15 @@ function perform(
   node.on<Answer>(`${id}`, ({ type, replica, stored }) => {
     const awaited = ask.type === 'query' ? 'newest' : 'stored';
     if (finished || type !== awaited) return;
-    heard.add(replica);
+    received.add(replica);
     if (isNewer(stored, newest)) newest = stored;
-    if (heard.size < quorum) return;
+    if (received.size < quorum) return;
     if (ask.type === 'store' || (input.op === 'read' && !rules.readsWriteBack)) return finish();
     if (input.op === 'write') {
       newest = { counter: newest.counter + 1, operation: id, value: input.value as number };
     }
     ask = { type: 'store', id, from, stored: newest };
-    heard.clear();
+    received.clear();
     for (const address of replicas) node.send(address, ask);
   });
   // The operation continues for a while after its client has timed out, so it may still take

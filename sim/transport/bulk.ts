@@ -12,12 +12,16 @@ import type {
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import type { SimHost } from '../world/host.ts';
-import { type LinkSurroundings, SimBulkLink } from './bulk/bulk-link.ts';
+import { type LinkContext, SimBulkLink } from './bulk/bulk-link.ts';
 import { SimDedicated } from './bulk/dedicated.ts';
+import {
+  ENCRYPTION_OVERHEAD_BYTES,
+  type EncryptionStamp,
+  type SimLinkKeys,
+} from './bulk/encryption.ts';
 import { type ChunkName, damaged, tagOfFrame } from './bulk/frame.ts';
 import type { Carrier } from './bulk/link-state.ts';
 import type { LocalSockets } from './bulk/local-socket.ts';
-import { SEAL_BYTES, type Seal, type SimLinkKeys } from './bulk/seal.ts';
 import type { Ack } from './bulk/sending.ts';
 import type { SimTcp } from './tcp.ts';
 import type { TcpEnd, TcpEvent } from './tcp-end.ts';
@@ -34,7 +38,7 @@ type Frame =
   | LinkFrame;
 
 /** `seal` is null on a link without keys. */
-type LinkFrame = { readonly seal: Seal | null } & (
+type LinkFrame = { readonly encryption: EncryptionStamp | null } & (
   | { readonly type: 'chunk'; readonly bytes: Uint8Array }
   | SmallFrame
 );
@@ -51,8 +55,8 @@ type SmallFrame =
   | { readonly type: 'heard'; readonly name: ChunkName; readonly refusals: number };
 
 export interface SimBulkOptions
-  extends Pick<LinkSurroundings, 'sockets'>,
-    Partial<Omit<LinkSurroundings, 'sockets'>> {
+  extends Pick<LinkContext, 'sockets'>,
+    Partial<Omit<LinkContext, 'sockets'>> {
   readonly tcp: SimTcp;
   readonly host: SimHost;
 }
@@ -60,9 +64,9 @@ export interface SimBulkOptions
 const RTT_US = 1_000;
 
 export function simBulk(given: SimBulkOptions): BulkTransport {
-  const { tcp, host, sockets, observers = [], seals = null, caches = null } = given;
+  const { tcp, host, sockets, observers = [], encryptionObserver = null, caches = null } = given;
   const { rttUs = () => RTT_US } = given;
-  const around: LinkSurroundings = { sockets, observers, seals, caches, rttUs };
+  const context: LinkContext = { sockets, observers, encryptionObserver, caches, rttUs };
   const streams = new Set<SimBulkStream>();
   const bound: number[] = [];
   let count = 0;
@@ -94,7 +98,7 @@ export function simBulk(given: SimBulkOptions): BulkTransport {
       stream.dial(tcp, options);
       return stream;
     },
-    openLink: (options) => new SimBulkLink(host, options, around),
+    openLink: (options) => new SimBulkLink(host, options, context),
     contentCache: () => caches?.(host.name)?.counters() ?? null,
     close: () => {
       for (const port of bound) tcp.unlisten(host, port);
@@ -153,7 +157,7 @@ class SimBulkStream implements BulkStream, Carrier {
       if (end === null) return this.#finish(this.#unreachable('ECONNREFUSED'));
       this.#end = end;
       end.hasKeepalive = true;
-      end.subscribe((event) => this.#on(event));
+      end.subscribe((event) => this.#onTcpEvent(event));
     });
     this.#cancelDial = () => {
       timeout.cancel();
@@ -166,7 +170,7 @@ class SimBulkStream implements BulkStream, Carrier {
     end.hasKeepalive = true;
     this.#challenge = challenge;
     this.#send({ type: 'challenge', challenge }, SMALL_FRAME_BYTES, challenge);
-    end.subscribe((event) => this.#on(event));
+    end.subscribe((event) => this.#onTcpEvent(event));
   }
 
   // ---- the port -----------------------------------------------------------------------------------
@@ -194,7 +198,7 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#keys = link.keys;
     link.attach(this);
     this.#later(() => {
-      for (const event of this.#unread.splice(0)) this.#on(event);
+      for (const event of this.#unread.splice(0)) this.#onTcpEvent(event);
     });
   }
 
@@ -232,9 +236,9 @@ class SimBulkStream implements BulkStream, Carrier {
     return !this.#isClosed && (this.#end?.unackedBytes ?? 0) < SOCKET_BUFFER_BYTES;
   }
 
-  sendChunk(bytes: Uint8Array, seal: Seal | null): void {
-    const length = bytes.length + (seal === null ? 0 : SEAL_BYTES);
-    this.#send({ type: 'chunk', bytes, seal }, length, tagOfFrame(bytes));
+  sendChunk(bytes: Uint8Array, stamp: EncryptionStamp | null): void {
+    const length = bytes.length + (stamp === null ? 0 : ENCRYPTION_OVERHEAD_BYTES);
+    this.#send({ type: 'chunk', bytes, encryption: stamp }, length, tagOfFrame(bytes));
     this.ackedBytes += bytes.length;
   }
 
@@ -250,12 +254,12 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#sendSmall({ type: 'refused', name, first, pages }, first);
   }
 
-  sendHeard(name: ChunkName, refusals: number): void {
+  sendRefusalsAck(name: ChunkName, refusals: number): void {
     this.#sendSmall({ type: 'heard', name, refusals }, refusals);
   }
 
-  inject(bytes: Uint8Array, seal: Seal): void {
-    if (!this.#isClosed) this.#onLinkFrame({ type: 'chunk', bytes, seal }, false);
+  inject(bytes: Uint8Array, stamp: EncryptionStamp): void {
+    if (!this.#isClosed) this.#onLinkFrame({ type: 'chunk', bytes, encryption: stamp }, false);
   }
 
   fail(code: 'ERR_DWCP_PROTOCOL' | 'ERR_DWCP_CORRUPT', message: string): void {
@@ -275,16 +279,16 @@ class SimBulkStream implements BulkStream, Carrier {
   /** Sends a frame other than a chunk. It is encrypted with a fresh nonce every time. */
   #sendSmall(frame: SmallFrame, trace: string | number): void {
     if (this.#isClosed || this.#end === null) return;
-    const seal = this.#keys?.sealer.encryptSmall(SMALL_FRAME_BYTES) ?? null;
-    const bytes = SMALL_FRAME_BYTES + (seal === null ? 0 : SEAL_BYTES);
-    this.#send({ ...frame, seal }, bytes, trace);
+    const stamp = this.#keys?.encryptor.encryptSmall(SMALL_FRAME_BYTES) ?? null;
+    const bytes = SMALL_FRAME_BYTES + (stamp === null ? 0 : ENCRYPTION_OVERHEAD_BYTES);
+    this.#send({ ...frame, encryption: stamp }, bytes, trace);
   }
 
-  #on(event: TcpEvent): void {
+  #onTcpEvent(event: TcpEvent): void {
     if (this.#isClosed) return this.#dedicated?.take(event);
     if (event.type === 'writable') return this.#link?.outbound.kick();
     const waits = this.#unread.length > 0 && this.#link === null;
-    if (event.type === 'data' && (waits || this.#isAhead(event.data as Frame))) {
+    if (event.type === 'data' && (waits || this.#isBeforeAttach(event.data as Frame))) {
       this.#unread.push(event);
       return;
     }
@@ -297,7 +301,7 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#onFrame(event.data as Frame, event.damaged);
   }
 
-  #isAhead(frame: Frame): boolean {
+  #isBeforeAttach(frame: Frame): boolean {
     return frame.type !== 'challenge' && frame.type !== 'join' && this.#link === null;
   }
 
@@ -322,25 +326,26 @@ class SimBulkStream implements BulkStream, Carrier {
     const link = this.#link;
     if (link === null) return;
     this.#bytesReceived += SMALL_FRAME_BYTES;
-    const { seal } = frame;
+    const { encryption } = frame;
     const keys = this.#keys;
-    if ((seal === null) !== (keys === null)) {
+    if ((encryption === null) !== (keys === null)) {
       return this.fail('ERR_DWCP_PROTOCOL', 'a frame is sealed where none is, or the other way');
     }
-    if (seal !== null && (isDamaged || keys?.opener.opens(seal) !== true)) {
+    if (encryption !== null && (isDamaged || keys?.opener.opens(encryption) !== true)) {
       return link.inbound.forged(this);
     }
     if (frame.type === 'chunk') {
       const { bytes } = frame;
-      if (!isDamaged) return link.inbound.onChunk(this, bytes, seal);
+      if (!isDamaged) return link.inbound.onChunk(this, bytes, encryption);
       const bit = this.#host.random('damage').below(bytes.length * 8);
-      return link.inbound.onChunk(this, damaged(bytes, bit), seal);
+      return link.inbound.onChunk(this, damaged(bytes, bit), encryption);
     }
     if (isDamaged) return this.fail('ERR_DWCP_CORRUPT', 'a frame failed its checksum');
-    if (seal !== null && keys?.opener.mark(seal) !== true) return link.inbound.replayed(this);
+    if (encryption !== null && keys?.opener.mark(encryption) !== true)
+      return link.inbound.replayed(this);
     this.#onSmall(link, frame);
     // An eavesdropper can replay the frame.
-    if (seal !== null && this.#host.world.buggify('an answer is replayed')) {
+    if (encryption !== null && this.#host.world.buggify('an answer is replayed')) {
       this.#onLinkFrame(frame, false);
     }
   }
@@ -354,7 +359,7 @@ class SimBulkStream implements BulkStream, Carrier {
       case 'refused':
         return link.outbound.onRefused(this, frame.name, frame.first, frame.pages);
       case 'heard':
-        return link.inbound.onHeard(this, frame.name, frame.refusals);
+        return link.inbound.onRefusalsAcked(this, frame.name, frame.refusals);
     }
   }
 
@@ -365,14 +370,14 @@ class SimBulkStream implements BulkStream, Carrier {
     const link = this.#link;
     this.#link = null;
     link?.streamGone(this);
-    this.#later(() => this.#deal({ type: 'closed', error }));
+    this.#later(() => this.#deliver({ type: 'closed', error }));
   }
 
   #emit(event: BulkStreamEvent): void {
-    this.#deal(event);
+    this.#deliver(event);
   }
 
-  #deal(event: BulkStreamEvent): void {
+  #deliver(event: BulkStreamEvent): void {
     if (this.#listener === null) this.#early.push(event);
     else this.#listener(event);
   }

@@ -30,7 +30,7 @@ export function simControl(tcp: SimTcp, host: SimHost): ControlTransport {
     listen: (address, onChannel, done) => {
       const port = tcp.listen(host, address.port, (end) => accept(end, onChannel));
       host.after(0, 'listening', () => {
-        if (port === null) return done(failed(taken(address)));
+        if (port === null) return done(failed(addressInUseError(address)));
         done(succeeded({ port, close: () => tcp.unlisten(host, port) }));
       });
     },
@@ -44,10 +44,10 @@ export function simControl(tcp: SimTcp, host: SimHost): ControlTransport {
       };
       const timeout = host.clock.setTimer(host.clock.nowUs() + HANDSHAKE_TIMEOUT_US, () => {
         cancel();
-        finish(failed(unreachable(address, 'no handshake in time')));
+        finish(failed(unreachableError(address, 'no handshake in time')));
       });
       const cancel = tcp.dial(host, address, (end) => {
-        if (end === null) return finish(failed(unreachable(address, 'refused')));
+        if (end === null) return finish(failed(unreachableError(address, 'refused')));
         const secret = host.world.random(`${host.name}/tls`);
         const bytes = Uint8Array.from({ length: SECRET_BYTES }, () => secret.below(256));
         const channel = new SimChannel(end, expectedPeer ?? '', bytes);
@@ -58,7 +58,7 @@ export function simControl(tcp: SimTcp, host: SimHost): ControlTransport {
           if (event.type === 'writable') return;
           if (flight?.type !== 'serverFinished') {
             end.abort();
-            return finish(failed(unreachable(address, 'closed by the peer')));
+            return finish(failed(unreachableError(address, 'closed by the peer')));
           }
           if (expectedPeer === null) channel.peer = flight.node;
           else if (flight.node !== expectedPeer) {
@@ -131,36 +131,39 @@ class SimChannel implements ControlChannel {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#end.close();
-    this.#end.host.after(0, 'closed', () => this.#deal({ type: 'closed', error: null }));
+    this.#end.host.after(0, 'closed', () => this.#deliver({ type: 'closed', error: null }));
   }
 
   receive(event: TcpEvent): void {
     if (this.#isClosed || event.type === 'writable') return;
     if (event.type === 'data' && !event.damaged) {
-      return this.#deal({ type: 'frame', frame: event.data as Uint8Array });
+      return this.#deliver({ type: 'frame', frame: event.data as Uint8Array });
     }
     this.#isClosed = true;
     // TLS ends the connection at a damaged record.
     if (event.type === 'data') this.#end.abort();
-    this.#deal({ type: 'closed', error: event.type === 'ended' ? null : broken(event) });
+    this.#deliver({
+      type: 'closed',
+      error: event.type === 'ended' ? null : brokenConnectionError(event),
+    });
   }
 
-  #deal(event: ControlEvent): void {
+  #deliver(event: ControlEvent): void {
     if (this.#listener === null || this.#early.length > 0) this.#early.push(event);
     else this.#listener(event);
   }
 }
 
-function broken(event: TcpEvent): DwcpError {
+function brokenConnectionError(event: TcpEvent): DwcpError {
   const errno = event.type === 'broken' ? event.errno : 'EBADMSG';
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the connection broke: ${errno}`, { errno });
 }
 
-function taken(address: HostPort): DwcpError {
+function addressInUseError(address: HostPort): DwcpError {
   return new DwcpError('ERR_DWCP_LISTEN', `${address.host}:${address.port} is taken`);
 }
 
-function unreachable(address: HostPort, why: string): DwcpError {
+function unreachableError(address: HostPort, why: string): DwcpError {
   const where = `${address.host}:${address.port}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${why}`);
 }

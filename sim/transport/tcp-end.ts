@@ -120,7 +120,7 @@ export class TcpEnd {
   }
 
   /** Breaks this end only. The peer must notice by itself. */
-  broke(errno: string): void {
+  breakLocally(errno: string): void {
     if (!this.#open) return;
     this.#shut();
     this.#receive({ type: 'broken', errno });
@@ -132,7 +132,7 @@ export class TcpEnd {
     const peer = this.#peer;
     if (!peer?.hasKeepalive) return;
     const { world } = this.#tcp;
-    const probe = (): void => peer.broke('ECONNRESET');
+    const probe = (): void => peer.breakLocally('ECONNRESET');
     world.schedule(world.nowUs + KEEPALIVE_US, 'keepalive', this.#label, null, probe);
   }
 
@@ -182,7 +182,7 @@ export class TcpEnd {
     if (!peer.#open || peer.#isOrphan()) {
       // The peer's socket no longer exists, so its kernel answers with a reset.
       this.#shut();
-      this.#resetComes();
+      this.#schedulePeerReset();
       return;
     }
     if (network.isCut(this.remote, this.host)) {
@@ -228,7 +228,7 @@ export class TcpEnd {
         if (!this.#open) return;
         this.#retryUs = Math.min(RETRY_MAX_US, this.#retryUs * 2);
         if (world.nowUs - (this.#stalledSinceUs ?? world.nowUs) > GIVE_UP_US) {
-          return this.broke('ETIMEDOUT');
+          return this.breakLocally('ETIMEDOUT');
         }
         const { network } = world;
         const mute = network.isCut(this.remote, this.host) || network.isCut(this.host, this.remote);
@@ -245,12 +245,12 @@ export class TcpEnd {
     const arriveUs = world.network.carry(this.host, this.remote, SEGMENT_OVERHEAD_BYTES);
     if (arriveUs === null) return;
     world.schedule(arriveUs, 'rst', this.#label, null, () => {
-      if (!world.network.isCut(this.host, this.remote)) peer.broke('ECONNRESET');
+      if (!world.network.isCut(this.host, this.remote)) peer.breakLocally('ECONNRESET');
     });
   }
 
   /** Reports the peer's reset after the return trip, or a time-out if the reset is lost. */
-  #resetComes(): void {
+  #schedulePeerReset(): void {
     const { world } = this.#tcp;
     const backUs = world.network.carry(this.remote, this.host, SEGMENT_OVERHEAD_BYTES);
     const atUs = backUs ?? world.nowUs + GIVE_UP_US;

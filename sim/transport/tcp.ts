@@ -87,7 +87,7 @@ export class SimTcp {
   reset(a: SimHost, b: SimHost, tell: readonly SimHost[]): void {
     for (const end of [...this.ends]) {
       const isOfPair = (end.host === a && end.remote === b) || (end.host === b && end.remote === a);
-      if (isOfPair && tell.includes(end.host)) end.broke('ECONNRESET');
+      if (isOfPair && tell.includes(end.host)) end.breakLocally('ECONNRESET');
     }
   }
 

@@ -53,7 +53,7 @@ export function isCalledByLoader(): boolean {
 }
 
 /** `file:line:column` of the innermost frame that is neither Node's own nor matches `skipped`. */
-export function callerHere(skipped?: RegExp): string {
+export function currentCallSite(skipped?: RegExp): string {
   const places = frames(true)
     .filter((line) => ![OWN_FRAME, NODE_FRAME, skipped].some((each) => each?.test(line)))
     .flatMap((line) => /\(?((?:file:\/\/)?[^\s(]+:\d+:\d+)\)?$/.exec(line)?.[1] ?? []);

@@ -1,22 +1,26 @@
 /** Decides whether a guarded call gets the real function, a simulated one, or an error. */
 import { AssertionError, assert } from '../../src/util/assert.ts';
-import { callerHere, isCalledByLoader, isCalledByNode, isFormattingStack } from './callers.ts';
+import { currentCallSite, isCalledByLoader, isCalledByNode, isFormattingStack } from './callers.ts';
 
 export type AnyFunction = (...args: never[]) => unknown;
 
 /** What a scenario should do instead, by the kind of function. */
-export const TIME = 'time comes from the Clock port';
-export const CHANCE = 'chance comes from a labelled random stream';
-export const UNORDERED = 'its answers come in no fixed order';
-export const DISK = 'files are behind the Disk and Storage ports';
-export const NETWORK = 'the network is behind a port';
-export const PROCESS = 'a simulated host has no process of its own';
+export const TIME_ADVICE = 'time comes from the Clock port';
+export const RANDOMNESS_ADVICE = 'chance comes from a labelled random stream';
+export const ORDERING_ADVICE = 'its answers come in no fixed order';
+export const DISK_ADVICE = 'files are behind the Disk and Storage ports';
+export const NETWORK_ADVICE = 'the network is behind a port';
+export const PROCESS_ADVICE = 'a simulated host has no process of its own';
 /** An agent has no ports, so the advice above is of no use to its author. */
-const FOR_AGENTS =
+const AGENT_ADVICE =
   'no seed could repeat it. Do this, and every import(), before the run, or give the agent a fake from setUp';
-const FOR_LEFTOVERS = 'the run has ended, and its code must not go on to use the real machine';
+const LEFTOVER_ADVICE = 'the run has ended, and its code must not go on to use the real machine';
 
-const OF_THE_MACHINE: ReadonlySet<string> = new Set([DISK, NETWORK, PROCESS]);
+const MACHINE_ACCESS_ADVICE: ReadonlySet<string> = new Set([
+  DISK_ADVICE,
+  NETWORK_ADVICE,
+  PROCESS_ADVICE,
+]);
 /** Node's own JavaScript, such as that of `Response`, uses these. */
 const USED_BY_NODE = /^(?:WebAssembly\.|WeakRef$|FinalizationRegistry$)/;
 const READS_FILE = /^node:fs\b.*\.(?:open|read|close|[fl]?stat|realpath|exists|access|internal)/;
@@ -40,7 +44,7 @@ export class TripwireError extends AssertionError {
   readonly caller: string;
 
   constructor(what: string, instead: string) {
-    const caller = callerHere();
+    const caller = currentCallSite();
     super(`${what} in a simulation, called at ${caller}: ${instead}`);
     this.what = what;
     this.caller = caller;
@@ -123,23 +127,23 @@ export function check(
   if (stepping === 0) return checkLeftover(what, instead, args);
   if (interceptor?.isSimulated() === false || isFormattingStack()) return undefined;
   // Modules are on the real disk. The loader's promises could not settle during a run.
-  const isLoading = instead === DISK && READS_FILE.test(what) && isCalledByLoader();
+  const isLoading = instead === DISK_ADVICE && READS_FILE.test(what) && isCalledByLoader();
   if (isLoading && !what.startsWith('node:fs/promises.')) return undefined;
   const substitute = isLoading ? undefined : interceptor?.substitute(what, args);
   if (substitute !== undefined || instead === null) return substitute;
   if (isOutput(what, args)) return undefined;
   if (interceptor !== null && USED_BY_NODE.test(what) && isCalledByNode()) return undefined;
-  const advice = interceptor === null ? instead : FOR_AGENTS;
+  const advice = interceptor === null ? instead : AGENT_ADVICE;
   const error = new TripwireError(what.replace(/\.bigint$/, ''), advice);
   interceptor?.tripped(error);
   throw error;
 }
 
 function checkLeftover(what: string, instead: string | null, args: readonly unknown[]): undefined {
-  if (instead === null || !OF_THE_MACHINE.has(instead)) return;
+  if (instead === null || !MACHINE_ACCESS_ADVICE.has(instead)) return;
   if (isFormattingStack() || isOutput(what, args)) return;
   if (READS_FILE.test(what) && isCalledByLoader() && !what.startsWith('node:fs/promises.')) return;
-  throw new TripwireError(what, FOR_LEFTOVERS);
+  throw new TripwireError(what, LEFTOVER_ADVICE);
 }
 
 function isOutput(what: string, [fd]: readonly unknown[]): boolean {

@@ -1,7 +1,7 @@
 /** Replaces functions by ones that ask `check` first, and that otherwise look and act the same. */
 import { createRequire } from 'node:module';
 import { promisify } from 'node:util';
-import { type AnyFunction, check, TIME, timekeepers } from './check.ts';
+import { type AnyFunction, check, TIME_ADVICE, timekeepers } from './check.ts';
 
 /** Whether a call needs the check. */
 export type Applies = (args: readonly unknown[], self: unknown) => boolean;
@@ -51,7 +51,7 @@ export function guard(
     const { configurable = true, enumerable = false } =
       Object.getOwnPropertyDescriptor(owner, name) ?? {};
     Reflect.defineProperty(owner, name, { configurable, enumerable, writable: true, value });
-    if (instead === TIME || instead === null) timekeepers.push([owner, name, value]);
+    if (instead === TIME_ADVICE || instead === null) timekeepers.push([owner, name, value]);
   }
 }
 

@@ -9,7 +9,7 @@ import http from 'node:http';
 import http2 from 'node:http2';
 import net from 'node:net';
 import { Worker } from 'node:worker_threads';
-import { DISK, mayTrip, NETWORK, PROCESS } from './check.ts';
+import { DISK_ADVICE, mayTrip, NETWORK_ADVICE, PROCESS_ADVICE } from './check.ts';
 import { type Applies, builtIn, functionsOf, guard } from './guard.ts';
 
 interface Handle {
@@ -18,16 +18,16 @@ interface Handle {
 
 /** Node's native functions, by the names of their bindings. */
 const BINDINGS: Readonly<Record<string, string>> = {
-  fs: DISK,
-  fs_event_wrap: DISK,
-  cares_wrap: NETWORK,
-  pipe_wrap: NETWORK,
-  stream_wrap: NETWORK,
-  tcp_wrap: NETWORK,
-  udp_wrap: NETWORK,
-  process_wrap: PROCESS,
-  spawn_sync: PROCESS,
-  tty_wrap: PROCESS,
+  fs: DISK_ADVICE,
+  fs_event_wrap: DISK_ADVICE,
+  cares_wrap: NETWORK_ADVICE,
+  pipe_wrap: NETWORK_ADVICE,
+  stream_wrap: NETWORK_ADVICE,
+  tcp_wrap: NETWORK_ADVICE,
+  udp_wrap: NETWORK_ADVICE,
+  process_wrap: PROCESS_ADVICE,
+  spawn_sync: PROCESS_ADVICE,
+  tty_wrap: PROCESS_ADVICE,
 };
 /** These read what the process already knows, or serve only the module loader. */
 const HARMLESS: ReadonlySet<string> = new Set([
@@ -70,19 +70,35 @@ export function guardOpenObjects(): void {
     _handle ? !isOutput(_handle) : connecting,
   );
   const socket = net.Socket.prototype;
-  guard(socket, 'net.Socket', ['connect'], NETWORK);
-  guard(socket, 'net.Socket', ['write', 'end', 'destroy', 'resetAndDestroy'], NETWORK, isReal);
-  guard(net.Server.prototype, 'net.Server', ['listen'], NETWORK);
+  guard(socket, 'net.Socket', ['connect'], NETWORK_ADVICE);
+  guard(
+    socket,
+    'net.Socket',
+    ['write', 'end', 'destroy', 'resetAndDestroy'],
+    NETWORK_ADVICE,
+    isReal,
+  );
+  guard(net.Server.prototype, 'net.Server', ['listen'], NETWORK_ADVICE);
   const isListening = byReceiver((server: net.Server) => server.listening);
-  guard(net.Server.prototype, 'net.Server', ['close'], NETWORK, isListening);
-  guard(dgram.Socket.prototype, 'dgram.Socket', ['bind', 'connect', 'send', 'close'], NETWORK);
-  guard(http.Agent.prototype, 'http.Agent', ['addRequest'], NETWORK);
+  guard(net.Server.prototype, 'net.Server', ['close'], NETWORK_ADVICE, isListening);
+  guard(
+    dgram.Socket.prototype,
+    'dgram.Socket',
+    ['bind', 'connect', 'send', 'close'],
+    NETWORK_ADVICE,
+  );
+  guard(http.Agent.prototype, 'http.Agent', ['addRequest'], NETWORK_ADVICE);
   guardHttp2();
-  guard(ChildProcess.prototype, 'ChildProcess', ['spawn', 'kill'], PROCESS);
-  guard(Worker.prototype, 'Worker', ['postMessage', 'terminate'], PROCESS);
-  guard(fs.Dir.prototype, 'fs.Dir', ['read', 'readSync'], DISK);
-  guard(prototypeOf(builtIn('inspector')['Session']), 'Session', ['connect', 'post'], PROCESS);
-  guard(prototypeOf(builtIn('wasi')['WASI']), 'WASI', ['start', 'initialize'], PROCESS);
+  guard(ChildProcess.prototype, 'ChildProcess', ['spawn', 'kill'], PROCESS_ADVICE);
+  guard(Worker.prototype, 'Worker', ['postMessage', 'terminate'], PROCESS_ADVICE);
+  guard(fs.Dir.prototype, 'fs.Dir', ['read', 'readSync'], DISK_ADVICE);
+  guard(
+    prototypeOf(builtIn('inspector')['Session']),
+    'Session',
+    ['connect', 'post'],
+    PROCESS_ADVICE,
+  );
+  guard(prototypeOf(builtIn('wasi')['WASI']), 'WASI', ['start', 'initialize'], PROCESS_ADVICE);
 }
 
 /** The classes are not exported. A session whose socket never connects has them, and no handle. */
@@ -91,10 +107,10 @@ function guardHttp2(): void {
   const session = http2.connect('http://localhost', { createConnection });
   const ofClient = Object.getPrototypeOf(session) as object;
   const ofStream = Object.getPrototypeOf(Object.getPrototypeOf(session.request())) as object;
-  guard(ofClient, 'Http2Session', ['request'], NETWORK);
+  guard(ofClient, 'Http2Session', ['request'], NETWORK_ADVICE);
   const sending = ['ping', 'settings', 'goaway', 'close', 'destroy'];
-  guard(Object.getPrototypeOf(ofClient), 'Http2Session', sending, NETWORK);
-  guard(ofStream, 'Http2Stream', ['write', 'end', 'close', 'destroy'], NETWORK);
+  guard(Object.getPrototypeOf(ofClient), 'Http2Session', sending, NETWORK_ADVICE);
+  guard(ofStream, 'Http2Stream', ['write', 'end', 'close', 'destroy'], NETWORK_ADVICE);
 }
 
 /** Empty where Node withholds its bindings, as under its permission model. */

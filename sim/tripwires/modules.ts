@@ -4,14 +4,20 @@
  */
 import { EventEmitter } from 'node:events';
 import Module, { builtinModules } from 'node:module';
-import { CHANCE, DISK, NETWORK, PROCESS, UNORDERED } from './check.ts';
+import {
+  DISK_ADVICE,
+  NETWORK_ADVICE,
+  ORDERING_ADVICE,
+  PROCESS_ADVICE,
+  RANDOMNESS_ADVICE,
+} from './check.ts';
 import { builtIn, functionsOf, guard } from './guard.ts';
 
 /**
  * These are not even loaded here, since loading some has effects. They compute, or they use the
  * machine only through the other modules, or they have guards of their own.
  */
-const LEFT_ALONE = anyOf(
+const UNGUARDED_MODULES = anyOf(
   '_.* assert.* async_hooks buffer console constants diagnostics_channel domain events module',
   'path.* perf_hooks punycode querystring readline.* repl sea sqlite stream.* string_decoder sys',
   'test.* timers.* url util.* vm',
@@ -24,10 +30,10 @@ interface Rule {
 }
 
 const RULES: Readonly<Record<string, Rule>> = {
-  child_process: { instead: PROCESS },
-  cluster: { instead: PROCESS },
+  child_process: { instead: PROCESS_ADVICE },
+  cluster: { instead: PROCESS_ADVICE },
   crypto: {
-    instead: CHANCE,
+    instead: RANDOMNESS_ADVICE,
     harmless: anyOf(
       'Certificate (Dec|C)ipher(iv)? DiffieHellman(Group)? ECDH Hash Hmac KeyObject Sign Verify',
       'X509Certificate create.* get(Cipher.*|Curves|DiffieHellman|Fips|Hashes) hash secureHeapUsed',
@@ -36,30 +42,33 @@ const RULES: Readonly<Record<string, Rule>> = {
       'getRandomValues',
     ),
   },
-  dgram: { instead: NETWORK },
-  dns: { instead: NETWORK },
-  'dns/promises': { instead: NETWORK, harmless: anyOf('getServers getDefaultResultOrder') },
+  dgram: { instead: NETWORK_ADVICE },
+  dns: { instead: NETWORK_ADVICE },
+  'dns/promises': { instead: NETWORK_ADVICE, harmless: anyOf('getServers getDefaultResultOrder') },
   // The streams open their files through the guarded functions.
-  fs: { instead: DISK, harmless: anyOf('Stats Dirent (File)?(Read|Write)Stream') },
-  'fs/promises': { instead: DISK },
-  http: { instead: NETWORK, harmless: anyOf('validateHeader(Name|Value) (Close|Message)Event') },
+  fs: { instead: DISK_ADVICE, harmless: anyOf('Stats Dirent (File)?(Read|Write)Stream') },
+  'fs/promises': { instead: DISK_ADVICE },
+  http: {
+    instead: NETWORK_ADVICE,
+    harmless: anyOf('validateHeader(Name|Value) (Close|Message)Event'),
+  },
   http2: {
-    instead: NETWORK,
+    instead: NETWORK_ADVICE,
     harmless: anyOf('get.*Settings Http2Server(Request|Response) create(Secure)?Server'),
   },
-  https: { instead: NETWORK },
-  inspector: { instead: PROCESS, harmless: anyOf('url') },
-  'inspector/promises': { instead: PROCESS, harmless: anyOf('url') },
-  net: { instead: NETWORK, harmless: anyOf('isIP(v4|v6)? BlockList SocketAddress') },
+  https: { instead: NETWORK_ADVICE },
+  inspector: { instead: PROCESS_ADVICE, harmless: anyOf('url') },
+  'inspector/promises': { instead: PROCESS_ADVICE, harmless: anyOf('url') },
+  net: { instead: NETWORK_ADVICE, harmless: anyOf('isIP(v4|v6)? BlockList SocketAddress') },
   os: {
-    instead: PROCESS,
+    instead: PROCESS_ADVICE,
     harmless: anyOf(
       'arch availableParallelism cpus endianness getPriority homedir machine platform release',
       'tmpdir totalmem type userInfo version',
     ),
   },
   process: {
-    instead: PROCESS,
+    instead: PROCESS_ADVICE,
     harmless: anyOf(
       'cwd get(e?[ug]id|groups) (available|constrained)Memory resourceUsage threadCpuUsage',
       'getActiveResourcesInfo _getActive(Handles|Requests) assert emitWarning _rawDebug ref unref',
@@ -70,26 +79,26 @@ const RULES: Readonly<Record<string, Rule>> = {
       '_?send',
     ),
   },
-  tls: { instead: NETWORK },
-  trace_events: { instead: DISK, harmless: anyOf('getEnabledCategories') },
-  tty: { instead: PROCESS, harmless: anyOf('isatty') },
+  tls: { instead: NETWORK_ADVICE },
+  trace_events: { instead: DISK_ADVICE, harmless: anyOf('getEnabledCategories') },
+  tty: { instead: PROCESS_ADVICE, harmless: anyOf('isatty') },
   v8: {
-    instead: PROCESS,
+    instead: PROCESS_ADVICE,
     harmless: anyOf(
       '(de)?serialize (Default)?(Des|S)erializer get.*Statistics cachedDataVersionTag GCProfiler',
       'isStringOneByteRepresentation queryObjects setFlagsFromString startCpuProfile',
     ),
   },
-  wasi: { instead: PROCESS },
+  wasi: { instead: PROCESS_ADVICE },
   worker_threads: {
-    instead: PROCESS,
+    instead: PROCESS_ADVICE,
     harmless: anyOf(
       'Message(Channel|Port) (is)?[mM]ark(ed)?AsUn.* [gs]etEnvironmentData receiveMessageOnPort',
       'moveMessagePortToContext',
     ),
   },
   // The others work on the thread pool.
-  zlib: { instead: UNORDERED, harmless: anyOf('.*Sync [A-Z].* crc32') },
+  zlib: { instead: ORDERING_ADVICE, harmless: anyOf('.*Sync [A-Z].* crc32') },
 };
 
 /** These use the thread pool only when they are given a callback. */
@@ -97,13 +106,19 @@ const MAYBE_THREADED = ['sign', 'verify', 'diffieHellman', 'encapsulate', 'decap
 
 export function guardModules(): void {
   const hasCallback = (args: readonly unknown[]): boolean => typeof args.at(-1) === 'function';
-  guard(builtIn('crypto'), 'node:crypto', MAYBE_THREADED, UNORDERED, hasCallback);
-  guard(process, 'process', ['umask'], PROCESS, ([mask]) => mask !== undefined);
-  guard(process.report, 'process.report', ['writeReport'], DISK);
+  guard(builtIn('crypto'), 'node:crypto', MAYBE_THREADED, ORDERING_ADVICE, hasCallback);
+  guard(process, 'process', ['umask'], PROCESS_ADVICE, ([mask]) => mask !== undefined);
+  guard(process.report, 'process.report', ['writeReport'], DISK_ADVICE);
   // Loaders add functions of their own to this module, so only these are refused.
-  guard(Module, 'node:module', ['register', 'enableCompileCache', 'flushCompileCache'], PROCESS);
+  guard(
+    Module,
+    'node:module',
+    ['register', 'enableCompileCache', 'flushCompileCache'],
+    PROCESS_ADVICE,
+  );
   for (const name of builtinModules.map((each) => each.replace(/^node:/, ''))) {
-    if (!LEFT_ALONE.test(name)) guardModule(name, RULES[name] ?? { instead: PROCESS });
+    if (!UNGUARDED_MODULES.test(name))
+      guardModule(name, RULES[name] ?? { instead: PROCESS_ADVICE });
   }
 }
 

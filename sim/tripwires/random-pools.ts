@@ -4,7 +4,7 @@
  */
 import crypto from 'node:crypto';
 import { isCalledBy } from './callers.ts';
-import { CHANCE } from './check.ts';
+import { RANDOMNESS_ADVICE } from './check.ts';
 import { type Applies, guard } from './guard.ts';
 
 /** The smallest pool of nanoid. Keys, nonces and ids are shorter. */
@@ -12,31 +12,37 @@ export const POOL_BYTES_MIN = 128;
 /** These files compare their position with the pool's `length` before each use. */
 const KNOWN_LIBRARY = /\/node_modules\/(?:nanoid\/index\.c?js|uuid\/[\w/-]+\/rng\.js)\b/;
 
-const filled = new Set<object>();
-const emptied = new WeakSet<object>();
+const filledPools = new Set<object>();
+const emptiedPools = new WeakSet<object>();
 
 export function guardRandomBytes(): void {
-  const notePool: Applies = ([buffer]) => {
+  const recordPool: Applies = ([buffer]) => {
     if (!(buffer instanceof Uint8Array) || buffer.byteLength < POOL_BYTES_MIN) return true;
-    if (emptied.delete(buffer)) Reflect.deleteProperty(buffer, 'length');
-    if (!filled.has(buffer) && isCalledBy(KNOWN_LIBRARY)) filled.add(buffer);
+    if (emptiedPools.delete(buffer)) Reflect.deleteProperty(buffer, 'length');
+    if (!filledPools.has(buffer) && isCalledBy(KNOWN_LIBRARY)) filledPools.add(buffer);
     return true;
   };
-  guard(crypto, 'node:crypto', ['randomFillSync'], CHANCE, notePool);
-  guard(Object.getPrototypeOf(crypto.webcrypto), 'crypto', ['getRandomValues'], CHANCE, notePool);
+  guard(crypto, 'node:crypto', ['randomFillSync'], RANDOMNESS_ADVICE, recordPool);
+  guard(
+    Object.getPrototypeOf(crypto.webcrypto),
+    'crypto',
+    ['getRandomValues'],
+    RANDOMNESS_ADVICE,
+    recordPool,
+  );
   // Old names of `randomBytes`, which a walk over the module's keys does not find.
-  guard(crypto, 'node:crypto', ['pseudoRandomBytes', 'prng', 'rng'], CHANCE);
+  guard(crypto, 'node:crypto', ['pseudoRandomBytes', 'prng', 'rng'], RANDOMNESS_ADVICE);
 }
 
 export function isKnownPool(buffer: object): boolean {
-  return filled.has(buffer);
+  return filledPools.has(buffer);
 }
 
 /** A library's position in its pool is private, but a pool of no length counts as used up. */
 export function emptyKnownPools(): void {
-  for (const pool of filled) {
+  for (const pool of filledPools) {
     Object.defineProperty(pool, 'length', { configurable: true, value: 0 });
-    emptied.add(pool);
+    emptiedPools.add(pool);
   }
-  filled.clear();
+  filledPools.clear();
 }

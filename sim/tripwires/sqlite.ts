@@ -1,5 +1,5 @@
 /** Guards `node:sqlite`, which opens its files in native code. A database in memory stays legal. */
-import { DISK } from './check.ts';
+import { DISK_ADVICE } from './check.ts';
 import { type Applies, builtIn, functionsOf, guard } from './guard.ts';
 
 interface Database {
@@ -32,9 +32,9 @@ export function guardSqlite(): void {
     },
   });
   const isPreparedOnDisk: Applies = (_, self) => onDisk.has(self as object);
-  guard(statement, 'StatementSync', functionsOf(statement), DISK, isPreparedOnDisk);
-  guard(database, 'DatabaseSync', functionsOf(database), DISK, usesDisk);
-  guard(sqlite, 'node:sqlite', ['DatabaseSync'], DISK, ([path]) => path !== ':memory:');
+  guard(statement, 'StatementSync', functionsOf(statement), DISK_ADVICE, isPreparedOnDisk);
+  guard(database, 'DatabaseSync', functionsOf(database), DISK_ADVICE, usesDisk);
+  guard(sqlite, 'node:sqlite', ['DatabaseSync'], DISK_ADVICE, ([path]) => path !== ':memory:');
   const others = functionsOf(sqlite).filter((name) => !/^(?:StatementSync|Session)$/.test(name));
-  guard(sqlite, 'node:sqlite', others, DISK);
+  guard(sqlite, 'node:sqlite', others, DISK_ADVICE);
 }

@@ -1,10 +1,10 @@
 /** The recorder turns a run into rows: where each event happened, which event caused it, and what it changed. */
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
+import type { Witness } from '../world/observer.ts';
 import type { Scenario } from '../world/scenario.ts';
-import type { Witness } from '../world/witness.ts';
 import type { World } from '../world/world.ts';
-import { sketch } from './sketch.ts';
+import { formatPreview } from './preview.ts';
 
 /** One field of a host's state has a new value; null: the field is gone. */
 export type Change = readonly [lane: number, field: string, value: string | null];
@@ -30,7 +30,7 @@ type Fields = Map<string, string>;
  * Event kinds that happen at the sender, although their actor has the `sender>receiver` form of a
  * delivery.
  */
-const AT_SENDER: ReadonlySet<string> = new Set(['retransmit', 'syn-retry']);
+const SENDER_SIDE_EVENTS: ReadonlySet<string> = new Set(['retransmit', 'syn-retry']);
 
 export class Recorder implements Witness {
   readonly rows: Row[] = [];
@@ -62,12 +62,12 @@ export class Recorder implements Witness {
     }
     const { atUs, kind, actor, data } = event;
     const cause = this.#causes.get(event) ?? null;
-    const text = data === null ? '' : sketch(data);
+    const text = data === null ? '' : formatPreview(data);
     const row = {
       atUs,
       kind,
       actor,
-      ...this.#wayOf(event),
+      ...this.#lanesOf(event),
       cause,
       text,
       isLost: false,
@@ -87,16 +87,16 @@ export class Recorder implements Witness {
       lane: to.index,
       from: from.index,
       cause: index,
-      text: sketch(message),
+      text: formatPreview(message),
       isLost: true,
       changes: [],
     });
   }
 
   handled(host: SimHost, path: string, message: unknown, state: unknown): void {
-    if (this.#current !== null) this.#current.row.text = sketch(message);
+    if (this.#current !== null) this.#current.row.text = formatPreview(message);
     if (this.#stateOf !== undefined) return;
-    this.#actors.set(host, (this.#actors.get(host) ?? new Map()).set(path, sketch(state)));
+    this.#actors.set(host, (this.#actors.get(host) ?? new Map()).set(path, formatPreview(state)));
   }
 
   ended(world: World): void {
@@ -112,13 +112,14 @@ export class Recorder implements Witness {
     }
   }
 
-  #wayOf({ kind, actor, owner }: SimEvent): Pick<Row, 'lane' | 'from'> {
+  #lanesOf({ kind, actor, owner }: SimEvent): Pick<Row, 'lane' | 'from'> {
     const [first = null, second = null] = actor.split('>').map((part) => {
       const lane = this.lanes.indexOf(/^[\w-]*/.exec(part)?.[0] ?? '');
       return lane < 0 ? null : lane;
     });
     const ownLane = (owner as SimHost | null)?.index;
-    if (second === null || AT_SENDER.has(kind)) return { lane: ownLane ?? first, from: null };
+    if (second === null || SENDER_SIDE_EVENTS.has(kind))
+      return { lane: ownLane ?? first, from: null };
     // The reply to a connection attempt is labelled `dialler>target`, but travels to the dialler.
     return ownLane === first ? { lane: first, from: second } : { lane: second, from: first };
   }
@@ -134,11 +135,11 @@ export class Recorder implements Witness {
 
   #fieldsOf(host: SimHost): Fields {
     if (!host.up) return new Map([['machine', 'down']]);
-    const told = Object.entries(this.#stateOf?.(host) ?? {});
+    const stateEntries = Object.entries(this.#stateOf?.(host) ?? {});
     return new Map([
       ['machine', host.paused ? 'paused' : 'up'],
       ...(this.#actors.get(host) ?? []),
-      ...told.map(([field, value]) => [field, sketch(value)] as const),
+      ...stateEntries.map(([field, value]) => [field, formatPreview(value)] as const),
     ]);
   }
 }

@@ -39,11 +39,11 @@ export function recordTimeline<I, O>(
   { command, eventsMax }: { readonly command: string; readonly eventsMax: number },
 ): Timeline {
   const skippedEvents = Math.max(0, runReplay(scenario, replay).result.events - eventsMax);
-  const witness = new Recorder(scenario.stateOf, skippedEvents);
-  const { result, sameTrace } = runReplay(scenario, replay, { witness });
+  const recorder = new Recorder(scenario.stateOf, skippedEvents);
+  const { result, sameTrace } = runReplay(scenario, replay, { witness: recorder });
   const { seed, events, violation: found } = result;
   const violation = found && { checker: found.checker, message: found.message, atUs: found.atUs };
-  const { lanes, initial, rows } = witness;
+  const { lanes, initial, rows } = recorder;
   const run = { scenario: scenario.name, seed, command, sameTrace, violation };
   return { ...run, events, skippedEvents, lanes, initial, rows };
 }

@@ -46,7 +46,7 @@ export class Faults {
   }
 
   #begin(fault: Fault): void {
-    const undo = this.#healed ? null : this.#apply(this.#aim(fault));
+    const undo = this.#healed ? null : this.#apply(this.#retargetToFocus(fault));
     if (undo === null) return;
     this.#count(fault.kind);
     const world = this.#world;
@@ -66,7 +66,7 @@ export class Faults {
     this.counts[label] = (this.counts[label] ?? 0) + 1;
   }
 
-  #aim(fault: Fault): Fault {
+  #retargetToFocus(fault: Fault): Fault {
     const host = fault.aimed === true ? this.#focus(this.#world) : null;
     if (host === null) return fault;
     if (fault.kind === 'partition') {
@@ -84,10 +84,10 @@ export class Faults {
     switch (fault.kind) {
       case 'crash':
       case 'stop':
-        if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
+        if (this.#world.faultHandlers.has(fault.kind)) return this.#applyScenarioFault(fault);
         return this.#crash(this.#world.hostAt(fault.host));
       case 'host-loss':
-        if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
+        if (this.#world.faultHandlers.has(fault.kind)) return this.#applyScenarioFault(fault);
         return this.#losePower(fault, fault.host % this.#world.hosts.length);
       case 'pause':
         return pause(this.#world.hostAt(fault.host));
@@ -108,9 +108,9 @@ export class Faults {
         return this.#drift(host, fault);
       }
       case 'reset':
-        return this.#ofScenario(fault);
+        return this.#applyScenarioFault(fault);
       case 'guest-kill':
-        return this.#ofScenario(fault);
+        return this.#applyScenarioFault(fault);
       case 'power-loss':
         return this.#losePower(fault, fault.host % this.#world.hosts.length);
       case 'damage':
@@ -118,9 +118,9 @@ export class Faults {
       case 'slow':
         return network.slowDown(fault.from, fault.to, fault.bytesPerSec);
       case 'disk-misdirect':
-        return this.#ofScenario(fault);
+        return this.#applyScenarioFault(fault);
       case 'disk-bit-rot':
-        if (this.#world.faultHandlers.has(fault.kind)) return this.#ofScenario(fault);
+        if (this.#world.faultHandlers.has(fault.kind)) return this.#applyScenarioFault(fault);
         return this.#world.hostAt(fault.host).disk.rot() ? () => {} : null;
       default:
         return breakDisk(this.#world.hostAt(fault.host), fault.kind);
@@ -143,7 +143,7 @@ export class Faults {
   }
 
   /** Applies a fault that only the scenario's own models implement. */
-  #ofScenario(fault: Fault): (() => void) | null {
+  #applyScenarioFault(fault: Fault): (() => void) | null {
     const applied = this.#world.faultHandlers.get(fault.kind)?.(fault);
     if (typeof applied === 'function') return applied;
     return applied === true ? () => {} : null;
@@ -157,7 +157,7 @@ export class Faults {
     const { network } = this.#world;
     network.cut([index], false, 1);
     const restart = this.#crash(this.#world.hostAt(index));
-    this.#ofScenario(fault);
+    this.#applyScenarioFault(fault);
     return () => {
       network.cut([index], false, -1);
       restart?.();

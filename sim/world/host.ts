@@ -45,7 +45,7 @@ export class SimHost implements EventOwner {
    * Free for the scenario's use, such as for the state machine that it created. Cleared by a crash.
    */
   state: unknown = null;
-  readonly #held: SimEvent[] = [];
+  readonly #deferredEvents: SimEvent[] = [];
   readonly #streams = new Map<string, LabelledStream>();
   /** The crash listeners of the kernel and of other models that outlive this machine's processes. */
   readonly #whenCrashed: ((how: 'crash' | 'exit') => void)[] = [];
@@ -123,7 +123,7 @@ export class SimHost implements EventOwner {
     this.up = false;
     this.paused = false;
     this.incarnation += 1;
-    this.#held.length = 0;
+    this.#deferredEvents.length = 0;
     this.#handlers.clear();
     this.#actors.clear();
     this.#actorHost = null;
@@ -152,10 +152,10 @@ export class SimHost implements EventOwner {
     if (!this.paused) return;
     this.paused = false;
     this.clock.resumed();
-    for (const event of this.#held.splice(0)) this.world.reschedule(event);
+    for (const event of this.#deferredEvents.splice(0)) this.world.reschedule(event);
   }
 
   hold(event: SimEvent): void {
-    this.#held.push(event);
+    this.#deferredEvents.push(event);
   }
 }

@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers'; // A test may have mocked the global
 import { inspect } from 'node:util';
 import { promiseHooks } from 'node:v8';
 import type { PlanShape } from '../arbitraries.ts';
-import { callerHere } from '../tripwires.ts';
+import { currentCallSite } from '../tripwires.ts';
 import type { FaultPlan } from './fault-plan.ts';
 import type { Scenario, Timing } from './scenario.ts';
 import type { SimulationResult } from './simulate.ts';
@@ -57,7 +57,7 @@ interface Created {
  * `async` handler that does neither has run completely, and is allowed.
  */
 export class PromiseGuard implements Disposable {
-  readonly #stop = promiseHooks.onInit((promise, parent) => this.#note(promise, parent));
+  readonly #stop = promiseHooks.onInit((promise, parent) => this.#recordPromise(promise, parent));
   #world: World | null = null;
   #created: Created[] = [];
   #culprit: string | null = null;
@@ -80,9 +80,9 @@ export class PromiseGuard implements Disposable {
   }
 
   /** Only `await` and `then` create a promise that has a parent. */
-  #note(promise: Promise<unknown>, parent: Promise<unknown> | undefined): void {
+  #recordPromise(promise: Promise<unknown>, parent: Promise<unknown> | undefined): void {
     if (this.#culprit !== null) return;
-    const caller = callerHere(/[\\/]world[\\/]promises\.[jt]s\b/);
+    const caller = currentCallSite(/[\\/]world[\\/]promises\.[jt]s\b/);
     if (this.#created.length === BATCH) this.#dropHarmless();
     if (parent !== undefined) this.#culprit = caller;
     else if (this.#created.length === BATCH) this.#culprit = this.#created[0]?.caller ?? caller;

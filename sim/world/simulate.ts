@@ -6,10 +6,10 @@ import { type DecisionLog, Decisions, type ReplayFit } from './decisions.ts';
 import type { SimEvent } from './event-queue.ts';
 import { type FaultKind, type FaultPlan, faultKinds } from './fault-plan.ts';
 import { Faults } from './faults.ts';
+import type { Witness } from './observer.ts';
 import { isAsync, PromiseGuard } from './promises.ts';
 import type { Run, Scenario, Timing } from './scenario.ts';
 import type { Violation } from './violation.ts';
-import type { Witness } from './witness.ts';
 import { World } from './world.ts';
 
 /** The seed of a run, and overrides of the scenario's settings. */
@@ -127,8 +127,8 @@ export function simulate<I, O>(
   const world = new World({
     seed: options.seed,
     plan,
-    hosts: names('host', hosts),
-    clients: names('client', workload.clients),
+    hosts: numberedNames('host', hosts),
+    clients: numberedNames('client', workload.clients),
     replay: options.decisions ?? null,
     recordDecisions: options.recordDecisions ?? false,
     onEvent: options.onEvent ?? null,
@@ -139,7 +139,7 @@ export function simulate<I, O>(
   const rules = scenario.clients ?? NO_CLIENTS;
   const clients = new Clients<I, O>(world, workload, rules as NonNullable<typeof scenario.clients>);
   const run: Run<I, O> = { world, clients };
-  for (const checker of scenario.checkers ?? []) world.checkers.push(bind(checker, run));
+  for (const checker of scenario.checkers ?? []) world.checkers.push(bindChecker(checker, run));
   const faults = new Faults(world, plan, scenario);
   const at = (atUs: number, kind: string, what: () => void): void => {
     world.schedule(atUs, 'phase', kind, null, what);
@@ -170,7 +170,7 @@ export function simulate<I, O>(
     simulatedMs: Math.round(world.nowUs / 1_000),
     wallMs: Math.round(performance.now() - startedMs),
     traceHash: world.hash.digest(),
-    faults: { ...faults.counts, ...prefixed('buggify/', world.probes.fired()) },
+    faults: { ...faults.counts, ...prefixKeys('buggify/', world.probes.fired()) },
     sometimes: world.probes.counts(),
     ...(isAsync(scenario) ? scenario.coverage(world) : { errors: {}, warnings: [] }),
     violation: world.violation,
@@ -228,7 +228,7 @@ function demandProgress<I, O>(
 
 const NO_CLIENTS: Scenario['clients'] = { next: () => null };
 
-function bind<I, O>(
+function bindChecker<I, O>(
   checker: NonNullable<Scenario<I, O>['checkers']>[number],
   run: Run<I, O>,
 ): World['checkers'][number] {
@@ -240,11 +240,11 @@ function bind<I, O>(
   };
 }
 
-function names(kind: string, count: number): string[] {
+function numberedNames(kind: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${kind}-${index}`);
 }
 
-function prefixed(
+function prefixKeys(
   prefix: string,
   counts: Readonly<Record<string, number>>,
 ): Record<string, number> {

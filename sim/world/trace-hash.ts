@@ -11,7 +11,7 @@ export interface DigestSink {
   text(value: string): void;
 }
 
-const WORDS = 16 * 1024;
+const BUFFER_WORDS = 16 * 1024;
 /** A word's lowest three bits give the value's type, so that `1` and `'1'` differ. */
 const TAG = {
   int: 0,
@@ -65,7 +65,7 @@ const floatWords = new Uint32Array(float.buffer);
 
 export class TraceHash implements DigestSink {
   readonly #hash = createHash('sha256');
-  readonly #words = new Uint32Array(WORDS);
+  readonly #words = new Uint32Array(BUFFER_WORDS);
   readonly #bytes = new Uint8Array(this.#words.buffer);
   readonly #names = new Map<string, number>();
   readonly #shapes = new Shape('');
@@ -197,7 +197,7 @@ export class TraceHash implements DigestSink {
   }
 
   #raw(word: number): void {
-    if (this.#used === WORDS) this.#flush();
+    if (this.#used === BUFFER_WORDS) this.#flush();
     this.#words[this.#used] = word;
     this.#used += 1;
     this.#rolling = (Math.imul(this.#rolling, 0x01000193) ^ word) | 0;

@@ -6,10 +6,10 @@ import { Decisions } from './decisions.ts';
 import { ANY_INCARNATION, EventQueue, type SimEvent } from './event-queue.ts';
 import type { Fault, FaultKind, FaultPlan } from './fault-plan.ts';
 import { type Address, SimHost } from './host.ts';
+import type { Witness } from './observer.ts';
 import { Probes } from './probes.ts';
 import { TraceHash } from './trace-hash.ts';
 import type { Checker, Violation } from './violation.ts';
-import type { Witness } from './witness.ts';
 
 /** What a `World` is built from. `simulate` fills these in from a scenario. */
 export interface WorldOptions {
@@ -199,9 +199,9 @@ export class World {
         }
       }
       atOnce = event.atUs === this.nowUs ? atOnce + 1 : 0;
-      if (atOnce >= EVENTS_AT_ONE_INSTANT_MAX) this.#stalls();
+      if (atOnce >= EVENTS_AT_ONE_INSTANT_MAX) this.#throwTimeStalled();
       this.nowUs = event.atUs;
-      this.#happen(event);
+      this.#dispatch(event);
       this.witness?.ended(this);
       for (const { name, onEvent } of watchers) {
         const finding = onEvent?.(this) ?? null;
@@ -211,11 +211,11 @@ export class World {
     }
   }
 
-  #stalls(): never {
+  #throwTimeStalled(): never {
     throw new AssertionError(`time moves on after ${this.nowUs} us`);
   }
 
-  #happen(event: SimEvent): void {
+  #dispatch(event: SimEvent): void {
     this.events += 1;
     this.hash.event(event.atUs, event.kind, event.actor);
     if (event.data !== null) this.hash.value(event.data);

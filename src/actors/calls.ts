@@ -14,9 +14,9 @@ import {
   succeeded,
 } from '../util/errors.ts';
 import { readJson } from '../util/input/json.ts';
-import { contain } from '../util/steps.ts';
+import { callCatching } from '../util/steps.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
-import type { PeerNews } from './router.ts';
+import type { PeerEvent } from './router.ts';
 
 interface Call {
   readonly type: 'call';
@@ -29,8 +29,8 @@ interface Call {
   readonly onProgress?: (() => void) | undefined;
 }
 
-export type CallNews =
-  | PeerNews
+export type CallsMessage =
+  | PeerEvent
   | Call
   | { readonly type: 'late'; readonly id: string }
   /** A process of this VM is slow to start or exit here, but has made progress. */
@@ -42,7 +42,7 @@ export type CallNews =
       readonly outcome: Outcome<unknown>;
     };
 
-export interface CallParts {
+export interface CallDependencies {
   readonly send: (peer: string, body: Uint8Array) => void;
   /** Handles a peer's request, which has not been validated yet. */
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
@@ -54,7 +54,7 @@ interface Follower {
   readonly vm: unknown;
 }
 
-type Context = ActorContext<CallNews>;
+type Context = ActorContext<CallsMessage>;
 
 /**
  * How long to wait for a peer's answer or report of progress. It is longer than the peer waits for a
@@ -63,55 +63,59 @@ type Context = ActorContext<CallNews>;
 const ANSWER_WITHIN_MS = 25_000;
 const OPEN_MAX = 1_024;
 
-export function callActor(parts: CallParts): SpawnOptions<Calls, CallNews> {
+export function callActor(dependencies: CallDependencies): SpawnOptions<Calls, CallsMessage> {
   return {
     name: 'vms',
     mailboxLimit: OPEN_MAX,
-    initialState: () => new Calls(parts),
-    behavior: (calls, news, context) => {
-      calls.receive(news, context);
+    initialState: () => new Calls(dependencies),
+    behavior: (calls, message, context) => {
+      calls.receive(message, context);
       return calls;
     },
   };
 }
 
 class Calls {
-  readonly #parts: CallParts;
+  readonly #dependencies: CallDependencies;
   readonly #open = new Map<string, Call & { readonly sentUs: number }>();
   /** The calls being served whose callers take reports of progress, by peer and id. */
   readonly #followers = new Map<string, Follower>();
   #serving = 0;
 
-  constructor(parts: CallParts) {
-    this.#parts = parts;
+  constructor(dependencies: CallDependencies) {
+    this.#dependencies = dependencies;
   }
 
-  receive(news: CallNews, context: Context): void {
-    switch (news.type) {
+  receive(message: CallsMessage, context: Context): void {
+    switch (message.type) {
       case 'call':
-        return this.#call(news, context);
+        return this.#call(message, context);
       case 'late':
-        return this.#giveUp((call) => call.id === news.id, context);
+        return this.#giveUp((call) => call.id === message.id, context);
       case 'linkDown':
-        return this.#giveUp((call) => call.peer === news.peer, context);
+        return this.#giveUp((call) => call.peer === message.peer, context);
       case 'linkUp':
         return;
       case 'envelope':
-        return this.#heard(news.peer, news.envelope.body ?? new Uint8Array(), context);
+        return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array(), context);
       case 'progress':
         for (const { peer, id, vm } of this.#followers.values())
-          if (vm === news.vm) this.#send(peer, { id, isProgress: true }, context);
+          if (vm === message.vm) this.#send(peer, { id, isProgress: true }, context);
         return;
       case 'served':
         this.#serving -= 1;
-        this.#followers.delete(`${news.peer} ${news.id}`);
-        return this.#send(news.peer, { id: news.id, ...answerToWire(news.outcome) }, context);
+        this.#followers.delete(`${message.peer} ${message.id}`);
+        return this.#send(
+          message.peer,
+          { id: message.id, ...answerToWire(message.outcome) },
+          context,
+        );
     }
   }
 
   #call(call: Call, context: Context): void {
     const { id, peer, request, onProgress } = call;
-    if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCalls()), context);
+    if (this.#open.size >= OPEN_MAX) return this.#end(call, failed(tooManyCallsError()), context);
     this.#open.set(id, { ...call, sentUs: context.nowUs() });
     awaitAnswer(call, context);
     const follows = onProgress && { takesProgress: true };
@@ -125,7 +129,7 @@ class Calls {
     context.effect(onProgress);
   }
 
-  #heard(peer: string, body: Uint8Array, context: Context): void {
+  #onMessage(peer: string, body: Uint8Array, context: Context): void {
     const wire = decode(body);
     if (wire === null) return;
     const { id, requestJson } = wire;
@@ -145,13 +149,15 @@ class Calls {
         peer,
         outcome,
       }));
-      context.effect(() => contain((answer) => this.#parts.serve(request, answer), done));
+      context.effect(() =>
+        callCatching((answer) => this.#dependencies.serve(request, answer), done),
+      );
     }
   }
 
   #giveUp(isMeant: (call: Call) => boolean, context: Context): void {
     for (const call of [...this.#open.values()].filter(isMeant)) {
-      this.#end(call, failed(unanswered(call.peer)), context);
+      this.#end(call, failed(noAnswerError(call.peer)), context);
     }
   }
 
@@ -162,7 +168,7 @@ class Calls {
   }
 
   #send(peer: string, wire: dwcp.VmCall.$Properties, context: Context): void {
-    context.effect(() => this.#parts.send(peer, dwcp.VmCall.encode(wire).finish()));
+    context.effect(() => this.#dependencies.send(peer, dwcp.VmCall.encode(wire).finish()));
   }
 }
 
@@ -170,21 +176,21 @@ function awaitAnswer({ id, timeoutMs = ANSWER_WITHIN_MS }: Call, context: Contex
   context.setTimer(id, context.nowUs() + timeoutMs * 1000, { type: 'late', id });
 }
 
-export function unanswered(peer: string): DwcpError {
+export function noAnswerError(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${peer}" does not answer`, {
     hint: 'That host may still have carried out the request. Check before you retry: dwcp vm list --all',
   });
 }
 
-export function tooManyCalls(): DwcpError {
+export function tooManyCallsError(): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', 'too many VM requests are pending on this host', {
     hint: 'Try again in a few seconds.',
   });
 }
 
 /** Fails `done` if the actor refuses the message. */
-export function tell<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
-  if (actor.tell(message) !== 'accepted') done(failed(tooManyCalls()));
+export function tellOrFail<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
+  if (actor.tell(message) !== 'accepted') done(failed(tooManyCallsError()));
 }
 
 function decode(body: Uint8Array): dwcp.VmCall | null {
@@ -210,7 +216,7 @@ function answerFromWire(wire: dwcp.VmCall): Outcome<unknown> {
   return failed(new DwcpError(code, errorMessage, hint === '' ? {} : { hint }));
 }
 
-export function notNow(host: string): DwcpError {
+export function agentUnavailableError(host: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CLOSED',
     `the agent of "${host}" is stopping or overloaded, and cannot accept the request`,

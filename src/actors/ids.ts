@@ -30,6 +30,6 @@ export function attemptId(migrationId: string, attempt: number): string {
   return attempt === 1 ? migrationId : `${migrationId}.${attempt}`;
 }
 
-export function askedId(attempt: string): string {
+export function migrationIdOfAttempt(attempt: string): string {
   return attempt.split('.', 1)[0] ?? attempt;
 }

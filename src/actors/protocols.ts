@@ -10,7 +10,7 @@ import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
 import type { AppliedLog } from './consensus/applied-log.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
-import type { PeerNews } from './router.ts';
+import type { PeerEvent } from './router.ts';
 import type { NodeView } from './view/view.ts';
 
 export interface Protocol {
@@ -28,11 +28,11 @@ export interface Protocol {
    * Starts the protocol's actor. Messages from peers are dropped while its mailbox is full, so the
    * protocol must retransmit.
    */
-  readonly spawn: (host: ActorHost, parts: ProtocolParts) => ActorRef<PeerNews>;
+  readonly spawn: (host: ActorHost, dependencies: ProtocolDependencies) => ActorRef<PeerEvent>;
 }
 
 /** The services that the node provides to a protocol. */
-export interface ProtocolParts {
+export interface ProtocolDependencies {
   readonly self: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -62,7 +62,7 @@ export interface ProtocolGroup {
   readonly hosts: () => readonly string[];
   readonly onHosts: (listener: () => void) => void;
   /** Names the hosts to which this host must always keep a link. */
-  readonly neighboursAre: (hosts: readonly string[]) => void;
+  readonly setNeighbours: (hosts: readonly string[]) => void;
   /** False if neither the options nor the log name `host`, once this host has caught up. */
   readonly mayBeMember: (host: string) => boolean;
   /** Opens the link to `peer`, or keeps it open for a few more seconds. */

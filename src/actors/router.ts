@@ -11,20 +11,20 @@ import type { LinkCommand, LinkReport } from './link/reports.ts';
 /**
  * What a protocol's actor receives about its peers: their envelopes, and links going up or down.
  */
-export type PeerNews = Extract<LinkReport, { type: 'envelope' | 'linkUp' | 'linkDown' }>;
+export type PeerEvent = Extract<LinkReport, { type: 'envelope' | 'linkUp' | 'linkDown' }>;
 
 /**
  * The policy for a full mailbox. `lose` drops the envelope, for protocols that retransmit. `wait`
  * stops the link from reading from that peer until the mailbox has space.
  */
-export type WhenFull = 'lose' | 'wait';
+export type FullMailboxPolicy = 'lose' | 'wait';
 
 export class Router implements ActorRef<LinkReport> {
   readonly path: string;
   readonly incarnation: number;
   readonly #node: ActorRef<LinkReport>;
   readonly #links: PeerLinks;
-  readonly #routes = new Map<string, { ref: ActorRef<PeerNews>; whenFull: WhenFull }>();
+  readonly #routes = new Map<string, { ref: ActorRef<PeerEvent>; whenFull: FullMailboxPolicy }>();
 
   /** `node` receives every link report that is not an envelope. */
   constructor(node: ActorRef<LinkReport>, links: PeerLinks) {
@@ -35,7 +35,7 @@ export class Router implements ActorRef<LinkReport> {
   }
 
   /** Routes paths whose first segment is `prefix` to `ref`. Each prefix has one actor. */
-  register(prefix: string, ref: ActorRef<PeerNews>, whenFull: WhenFull): this {
+  register(prefix: string, ref: ActorRef<PeerEvent>, whenFull: FullMailboxPolicy): this {
     assert(!this.#routes.has(prefix), `two actors hear "${prefix}"`);
     this.#routes.set(prefix, { ref, whenFull });
     return this;
@@ -55,10 +55,10 @@ export class Router implements ActorRef<LinkReport> {
    * Envelopes for an unknown prefix are dropped, because a newer peer may use protocols that this
    * host lacks.
    */
-  #dispatch(news: PeerNews & { type: 'envelope' }): TellResult {
-    const route = this.#routes.get(protocolOf(news.envelope));
-    const told = route?.ref.tell(news) ?? 'accepted';
-    return route?.whenFull === 'wait' ? told : 'accepted';
+  #dispatch(event: PeerEvent & { type: 'envelope' }): TellResult {
+    const route = this.#routes.get(protocolOf(event.envelope));
+    const tellResult = route?.ref.tell(event) ?? 'accepted';
+    return route?.whenFull === 'wait' ? tellResult : 'accepted';
   }
 }
 
@@ -66,7 +66,7 @@ export class Router implements ActorRef<LinkReport> {
  * A stand-in for the node actor that discards all reports, for programs that use links without a
  * node.
  */
-export function nobody(): ActorRef<LinkReport> {
+export function discardingActor(): ActorRef<LinkReport> {
   return { path: '/nobody', incarnation: 0, tell: () => 'accepted' };
 }
 

@@ -16,10 +16,10 @@ export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER
  * Validates `said` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
  * field.
  */
-export function checked<T>(schema: z.ZodType<T>, said: unknown, what: string, hint: string): T {
-  const result = schema.safeParse(said);
+export function validate<T>(schema: z.ZodType<T>, input: unknown, what: string, hint: string): T {
+  const result = schema.safeParse(input);
   if (result.success) return result.data;
   const issue = result.error.issues[0];
-  const words = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
-  throw new DwcpError('ERR_DWCP_USAGE', words.join(': '), { hint });
+  const messageParts = [what, issue?.path.join('.'), issue?.message].filter(Boolean);
+  throw new DwcpError('ERR_DWCP_USAGE', messageParts.join(': '), { hint });
 }

@@ -15,13 +15,13 @@ import { systemRandom } from '../system/random.ts';
 import { createNativeBulkTransport } from '../transports/native-bulk.ts';
 import { createTlsControlTransport } from '../transports/tls-control.ts';
 import { type Completion, DwcpError, failed } from '../util/errors.ts';
-import { promised } from '../util/promised.ts';
+import { toPromise } from '../util/promised.ts';
 import type { ReadPoint, ReplicaCommand, ReplicaStatus } from './consensus/messages.ts';
 import { createNactHost } from './host/nact-host.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
 import type { LinkReport } from './link/reports.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from './link/spawn.ts';
-import { nobody, PeerLinks, Router } from './router.ts';
+import { discardingActor, PeerLinks, Router } from './router.ts';
 
 export interface StandaloneOptions {
   readonly identity: NodeIdentity;
@@ -34,7 +34,7 @@ export interface StandaloneOptions {
   readonly onFatal?: (error: Error) => void;
 }
 
-export interface StandaloneParts {
+export interface StandaloneDependencies {
   readonly host: ActorHost;
   readonly disk: Disk;
   /**
@@ -57,7 +57,7 @@ export interface StandaloneMember {
 
 export async function startStandalone(
   options: StandaloneOptions,
-  spawn: (parts: StandaloneParts) => Promise<ActorRef<ReplicaCommand>>,
+  spawn: (dependencies: StandaloneDependencies) => Promise<ActorRef<ReplicaCommand>>,
 ): Promise<StandaloneMember> {
   const { dataDir, identity, peers, onFatal } = options;
   await mkdir(dataDir, { recursive: true, mode: 0o700 });
@@ -69,14 +69,14 @@ export async function startStandalone(
   });
   const close = async (): Promise<void> => {
     await new Promise<void>((resolve) => host.shutdown(resolve));
-    await promised<void>((done) => disk.close(done));
+    await toPromise<void>((done) => disk.close(done));
     await lock.release();
   };
   try {
     const links = new PeerLinks();
     const members = [identity.nodeId, ...peers.map(({ id }) => id)];
     const replica = await spawn({ host, disk, links, members });
-    const router = new Router(nobody(), links).register('replica', replica, 'lose');
+    const router = new Router(discardingActor(), links).register('replica', replica, 'lose');
     return memberOf(replica, await connect(host, options, router), close);
   } catch (error) {
     await close();
@@ -89,7 +89,7 @@ function connect(
   { identity, peers, listen }: StandaloneOptions,
   report: ActorRef<LinkReport>,
 ): Promise<ListeningPorts> {
-  return promised((done) => {
+  return toPromise((done) => {
     spawnLinks(host, {
       nodeId: identity.nodeId,
       peers,
@@ -116,20 +116,22 @@ function memberOf(
 ): StandaloneMember {
   let stopped: Promise<void> | null = null;
   const ask = <T>(message: (done: Completion<T>) => ReplicaCommand): Promise<T> =>
-    promised<T>((done) => {
-      const told = replica.tell(message(done));
-      if (told === 'accepted') return;
-      const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+    toPromise<T>((done) => {
+      const tellResult = replica.tell(message(done));
+      if (tellResult === 'accepted') return;
+      const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
       done(
         failed(
           new DwcpError(
             code,
-            told === 'full'
+            tellResult === 'full'
               ? "this host's consensus service has too many pending requests"
               : "this host's consensus service was stopped",
             {
               hint:
-                told === 'full' ? 'Try again when some have completed.' : 'Start it again first.',
+                tellResult === 'full'
+                  ? 'Try again when some have completed.'
+                  : 'Start it again first.',
             },
           ),
         ),

@@ -47,7 +47,7 @@ import {
 } from './admin/migration-wire.ts';
 import {
   forecastFromWire,
-  movesFromWire,
+  migrationsFromWire,
   planFromWire,
   verdictFromWire,
 } from './admin/plan-wire.ts';
@@ -115,8 +115,8 @@ export class AdminClient {
     await this.call('cancel', { migrationId });
   }
 
-  async claim(guest: string, terms: ClaimTerms = {}): Promise<ClaimReceipt> {
-    const reply = await this.#callSlow('claim', { ...terms, guest });
+  async claim(guest: string, parameters: ClaimTerms = {}): Promise<ClaimReceipt> {
+    const reply = await this.#callSlow('claim', { ...parameters, guest });
     return { guest, ...omitEmpty(reply, 'isCopyUndecided') };
   }
 
@@ -187,7 +187,7 @@ export class AdminClient {
   }
 
   async moves(): Promise<GroupMoves> {
-    return movesFromWire(await this.call('listMoves', {}));
+    return migrationsFromWire(await this.call('listMoves', {}));
   }
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {
@@ -289,14 +289,14 @@ export class AdminClient {
   ): Promise<MigrationProgress | MigrationReceipt> {
     return new Promise((resolve, reject) => {
       const leaving = new AbortController();
-      const look = (progress: MigrationProgress): void => {
+      const handleProgress = (progress: MigrationProgress): void => {
         if (leaving.signal.aborted) return;
         if (!progress.hold?.isHolding) return onProgress(progress);
         resolve(progress);
         leaving.abort();
       };
       const request = migrateRequestToWire(guest, { ...options, hold: true });
-      this.#follow('migrateHeld', request, look, leaving.signal).then(resolve, reject);
+      this.#follow('migrateHeld', request, handleProgress, leaving.signal).then(resolve, reject);
     });
   }
 

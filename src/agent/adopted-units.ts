@@ -5,7 +5,7 @@
 import type { Logger } from 'pino';
 import type { DwcpNode, GuestStatus } from '../api.ts';
 import { groupOf, isInGuestScope } from '../hypervisors/control-group.ts';
-import { outlastVms } from '../hypervisors/systemd-scope.ts';
+import { orderUnitToStopAfterVms } from '../hypervisors/systemd-scope.ts';
 
 /** Has the unit of each adopted QEMU wait for its guest, if this agent is the host's service. */
 export function orderAdoptedUnits(node: DwcpNode, logger: Pick<Logger, 'warn'>): void {
@@ -16,7 +16,7 @@ export function orderAdoptedUnits(node: DwcpNode, logger: Pick<Logger, 'warn'>):
     pids.set(name, pid);
     const unit = unitOf(pid);
     if (unit === null || unit === 'init.scope' || isInGuestScope(pid)) return;
-    outlastVms(unit, (refusal) => {
+    orderUnitToStopAfterVms(unit, (refusal) => {
       if (refusal === null) return;
       logger.warn({ vm: name }, `a host shutdown may kill "${name}" with ${unit}: ${refusal}`);
     });

@@ -17,7 +17,7 @@ import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
 import { followFlagsFile } from './rollout/flags-file.ts';
 import { PageAccess } from './web-ui/access.ts';
 
-export interface AgentParts {
+export interface AgentDependencies {
   readonly startNode: (options: StartNodeOptions) => Promise<DwcpNode>;
   readonly makeGuest: (kind: string, name: string, optionsJson: string) => GuestHandle;
   readonly logger: Logger;
@@ -32,15 +32,18 @@ export interface RunningAgent {
   stop(): Promise<void>;
 }
 
-export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<RunningAgent> {
+export async function runAgent(
+  config: AgentConfig,
+  dependencies: AgentDependencies,
+): Promise<RunningAgent> {
   const credentials = Credentials.load(config.identity);
   makeDataDirectory(config.dataDir);
-  const node = await parts.startNode(nodeOptions(config, parts.logger));
-  logEvents(node, parts.logger);
+  const node = await dependencies.startNode(nodeOptions(config, dependencies.logger));
+  logEvents(node, dependencies.logger);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
   let leaveFlagsFile = () => {};
-  const stopLoggingQuorum = logQuorum(node, parts.logger);
+  const stopLoggingQuorum = logQuorum(node, dependencies.logger);
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {
@@ -54,9 +57,9 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
   };
   try {
     const { flagsFile } = config;
-    if (flagsFile) leaveFlagsFile = followFlagsFile(flagsFile, node.flags, parts.logger);
+    if (flagsFile) leaveFlagsFile = followFlagsFile(flagsFile, node.flags, dependencies.logger);
     const { listen, operators } = config.admin;
-    const { makeGuest } = parts;
+    const { makeGuest } = dependencies;
     const access = new PageAccess();
     const openPage = (operator: string, isRevoked: () => boolean): string => {
       const { host } = config.metrics.listen;
@@ -64,13 +67,25 @@ export async function runAgent(config: AgentConfig, parts: AgentParts): Promise<
       return `http://${reached}:${metrics?.port}/#t=${access.invite(operator, isRevoked)}`;
     };
     const migrations = new Migrations(node);
-    const asked = { operators, migrations, makeGuest, openPage, rejoin: parts.rejoin };
-    admin = await startAdminService({ node, listen, credentials, logger: parts.logger, ...asked });
-    followIdentity(node, credentials, parts.logger);
-    orderAdoptedUnits(node, parts.logger);
+    const adminOptions = {
+      operators,
+      migrations,
+      makeGuest,
+      openPage,
+      rejoin: dependencies.rejoin,
+    };
+    admin = await startAdminService({
+      node,
+      listen,
+      credentials,
+      logger: dependencies.logger,
+      ...adminOptions,
+    });
+    followIdentity(node, credentials, dependencies.logger);
+    orderAdoptedUnits(node, dependencies.logger);
     metrics = await startMetricsServer(node, config.metrics.listen, {
       hosts: config.metrics.hosts,
-      logger: parts.logger,
+      logger: dependencies.logger,
       access,
       guestsOf: (host) => migrations.guestsOf(host),
       actions: config.page?.actions,

@@ -3,7 +3,7 @@
  * agent is running.
  */
 import { pino } from 'pino';
-import { refuseOtherNode } from '../actors/assembly/start.ts';
+import { checkCertificateNodeId } from '../actors/assembly/start.ts';
 import { acceptNodeOptions } from '../actors/options/accept.ts';
 import { acceptRules } from '../actors/rollout/forms.ts';
 import { Credentials } from '../identity/credentials.ts';
@@ -16,7 +16,7 @@ import { followFlagsFile } from './rollout/flags-file.ts';
 export function checkConfig(config: AgentConfig): readonly string[] {
   const logger = pino({ level: 'silent' });
   const credentials = Credentials.load(config.identity);
-  refuseOtherNode(acceptNodeOptions(nodeOptions(config, logger)), credentials);
+  checkCertificateNodeId(acceptNodeOptions(nodeOptions(config, logger)), credentials);
   if (config.flagsFile !== undefined) {
     const stopFollowing = followFlagsFile(config.flagsFile, { setRules: acceptRules }, logger);
     stopFollowing();

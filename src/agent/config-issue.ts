@@ -1,6 +1,6 @@
 /** Turns a zod issue into a message with the key's path, the wrong value and the allowed values. */
 import { z } from 'zod';
-import { complaintAbout } from '../util/input/form.ts';
+import { describeInvalid } from '../util/input/validator.ts';
 
 export interface ConfigIssue {
   readonly message: string;
@@ -25,21 +25,21 @@ export function explainIssue(
     return (level as Readonly<Record<PropertyKey, unknown>> | undefined)?.[key];
   }, document);
   const isSecret = issue.code === 'custom' && issue.params?.['isSecret'] === true;
-  const message = complaintAbout(path, value, isSecret);
-  return { message, hint: `${path} must be ${allowedBy(issue)}.` };
+  const message = describeInvalid(path, value, isSecret);
+  return { message, hint: `${path} must be ${describeAllowedValues(issue)}.` };
 }
 
-const KINDS: ReadonlyMap<string, string> = new Map([
+const TYPE_DESCRIPTIONS: ReadonlyMap<string, string> = new Map([
   ['object', 'a map of keys'],
   ['record', 'a map of keys'],
   ['array', 'a list'],
   ['string', 'text'],
 ]);
 
-function allowedBy(issue: z.core.$ZodIssue): string {
+function describeAllowedValues(issue: z.core.$ZodIssue): string {
   switch (issue.code) {
     case 'invalid_type':
-      return KINDS.get(issue.expected) ?? issue.expected;
+      return TYPE_DESCRIPTIONS.get(issue.expected) ?? issue.expected;
     case 'too_big':
       return `a list of at most ${issue.maximum}`;
     default:

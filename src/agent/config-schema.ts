@@ -1,10 +1,10 @@
 /** The schema of an agent's configuration. Every validation error names the allowed values. */
 
 import { z } from 'zod';
-import { GROUP, HOST_LIMITS, MODE_RULES, NODE_FORMS } from '../actors/options/accept.ts';
+import { GROUP, HOST_LIMITS, MODE_RULES, NODE_VALIDATORS } from '../actors/options/accept.ts';
 import { FENCING, SHUTDOWN } from '../actors/options/vm-settings.ts';
 import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
-import { NETWORK } from '../hypervisors/qemu/network/settings-forms.ts';
+import { NETWORK } from '../hypervisors/qemu/network/settings-validators.ts';
 import type { ContentCacheOptions } from '../ports/content-cache.ts';
 import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import {
@@ -24,10 +24,10 @@ import {
 } from '../ports/vmm/host.ts';
 import { type Fencing, NO_FENCING } from '../ports/vms.ts';
 import { address } from '../util/input/address.ts';
-import type { Form } from '../util/input/form.ts';
 import { nodeId, path } from '../util/input/name.ts';
-import { amount, flag, word } from '../util/input/number.ts';
+import { byteAmount, flag, keyword } from '../util/input/number.ts';
 import { httpUrl } from '../util/input/url.ts';
+import type { Validator } from '../util/input/validator.ts';
 import { PAGE_ACTIONS, type PageAction } from './web-ui/actions.ts';
 
 export interface AgentConfig {
@@ -121,7 +121,7 @@ const LOG_FORMATS = ['auto', 'text', 'json'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 export type LogFormat = (typeof LOG_FORMATS)[number];
 
-const { maxBandwidth: rate } = NODE_FORMS;
+const { maxBandwidth: rate } = NODE_VALIDATORS;
 
 /** YAML reads `rack: 1` as a number, and `ssd: true` as a boolean. */
 const asText = (value: unknown): unknown =>
@@ -130,22 +130,22 @@ const label = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and
 
 const accounts = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
-const cacheBytes = amount('a size from 1MiB to 16TiB, such as 4GiB', {
+const cacheBytes = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
   min: 2 ** 20,
   max: 2 ** 44,
 });
 
 const modeRules = z
   .strictObject({
-    nearMs: of(MODE_RULES.nearMs).default(10),
-    farMs: of(MODE_RULES.farMs).default(50),
-    wideBytesPerSec: of(MODE_RULES.wideBytesPerSec).default(125_000_000),
-    hysteresis: of(MODE_RULES.hysteresis).default(0.2),
-    confidence: of(MODE_RULES.confidence).default(0.7),
-    samples: of(MODE_RULES.samples).default(10),
-    minStayMs: of(MODE_RULES.minStayMs).default(60_000),
-    coolDownMs: of(MODE_RULES.coolDownMs).default(30_000),
-    maxPerMinute: of(MODE_RULES.maxPerMinute).default(2),
+    nearMs: schemaFromValidator(MODE_RULES.nearMs).default(10),
+    farMs: schemaFromValidator(MODE_RULES.farMs).default(50),
+    wideBytesPerSec: schemaFromValidator(MODE_RULES.wideBytesPerSec).default(125_000_000),
+    hysteresis: schemaFromValidator(MODE_RULES.hysteresis).default(0.2),
+    confidence: schemaFromValidator(MODE_RULES.confidence).default(0.7),
+    samples: schemaFromValidator(MODE_RULES.samples).default(10),
+    minStayMs: schemaFromValidator(MODE_RULES.minStayMs).default(60_000),
+    coolDownMs: schemaFromValidator(MODE_RULES.coolDownMs).default(30_000),
+    maxPerMinute: schemaFromValidator(MODE_RULES.maxPerMinute).default(2),
   })
   .refine((rules) => rules.nearMs <= rules.farMs, {
     path: ['farMs'],
@@ -153,110 +153,114 @@ const modeRules = z
   });
 
 export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
-  id: of(nodeId),
-  listen: of(address),
-  bulkPort: of(NODE_FORMS.bulkPort).default(0),
+  id: schemaFromValidator(nodeId),
+  listen: schemaFromValidator(address),
+  bulkPort: schemaFromValidator(NODE_VALIDATORS.bulkPort).default(0),
   peers: z
     .array(
       z.strictObject({
-        id: of(nodeId),
-        address: of(address),
-        trustedNetwork: of(flag).optional(),
+        id: schemaFromValidator(nodeId),
+        address: schemaFromValidator(address),
+        trustedNetwork: schemaFromValidator(flag).optional(),
       }),
     )
     .max(1000)
     .default([]),
   group: z
     .strictObject({
-      voters: z.array(of(nodeId)).max(255).default([]),
+      voters: z.array(schemaFromValidator(nodeId)).max(255).default([]),
       join: z.boolean().default(false),
-      electionMs: of(GROUP.electionMs).default(NODE_DEFAULTS.electionMs),
-      consensus: of(GROUP.consensus).default('raft'),
-      trust: of(GROUP.trust).default('all'),
-      quarantineAt: of(GROUP.quarantineAt).default(0),
+      electionMs: schemaFromValidator(GROUP.electionMs).default(NODE_DEFAULTS.electionMs),
+      consensus: schemaFromValidator(GROUP.consensus).default('raft'),
+      trust: schemaFromValidator(GROUP.trust).default('all'),
+      quarantineAt: schemaFromValidator(GROUP.quarantineAt).default(0),
     })
     .prefault({}),
-  dataDir: of(path),
+  dataDir: schemaFromValidator(path),
   labels: z.record(label, z.preprocess(asText, label)).default({}),
-  memoryOvercommit: of(NODE_FORMS.memoryOvercommit).default(1),
+  memoryOvercommit: schemaFromValidator(NODE_VALIDATORS.memoryOvercommit).default(1),
   placement: z
     .strictObject({
-      memoryBytes: of(HOST_LIMITS.memoryBytes).default(0),
-      cpus: of(HOST_LIMITS.cpus).default(0),
-      uplinkBytesPerSec: of(HOST_LIMITS.uplinkBytesPerSec).default(0),
-      reserve: of(HOST_LIMITS.reserve).default(false),
+      memoryBytes: schemaFromValidator(HOST_LIMITS.memoryBytes).default(0),
+      cpus: schemaFromValidator(HOST_LIMITS.cpus).default(0),
+      uplinkBytesPerSec: schemaFromValidator(HOST_LIMITS.uplinkBytesPerSec).default(0),
+      reserve: schemaFromValidator(HOST_LIMITS.reserve).default(false),
     })
     .prefault({}),
   fencing: z
     .strictObject({
-      command: of(FENCING.command).default([]),
-      afterMs: of(FENCING.afterMs).default(NO_FENCING.afterMs),
-      timeoutMs: of(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
-      shutdownMs: of(FENCING.shutdownMs).default(NO_FENCING.shutdownMs),
-      hosts: of(FENCING.hosts).default({}),
-      monitorMs: of(FENCING.monitorMs).default(NO_FENCING.monitorMs),
+      command: schemaFromValidator(FENCING.command).default([]),
+      afterMs: schemaFromValidator(FENCING.afterMs).default(NO_FENCING.afterMs),
+      timeoutMs: schemaFromValidator(FENCING.timeoutMs).default(NO_FENCING.timeoutMs),
+      shutdownMs: schemaFromValidator(FENCING.shutdownMs).default(NO_FENCING.shutdownMs),
+      hosts: schemaFromValidator(FENCING.hosts).default({}),
+      monitorMs: schemaFromValidator(FENCING.monitorMs).default(NO_FENCING.monitorMs),
     })
     .prefault({}),
   shutdown: z
     .strictObject({
-      vms: of(SHUTDOWN.vms).default(DEFAULT_SHUTDOWN.vms),
-      timeoutMs: of(SHUTDOWN.timeoutMs).default(DEFAULT_SHUTDOWN.timeoutMs),
+      vms: schemaFromValidator(SHUTDOWN.vms).default(DEFAULT_SHUTDOWN.vms),
+      timeoutMs: schemaFromValidator(SHUTDOWN.timeoutMs).default(DEFAULT_SHUTDOWN.timeoutMs),
     })
     .prefault({}),
   network: z
     .strictObject({
-      allow: of(NETWORK.allow).default(DEFAULT_NETWORK.allow),
-      hook: of(NETWORK.hook).default(DEFAULT_NETWORK.hook),
+      allow: schemaFromValidator(NETWORK.allow).default(DEFAULT_NETWORK.allow),
+      hook: schemaFromValidator(NETWORK.hook).default(DEFAULT_NETWORK.hook),
     })
     .prefault({}),
   identity: z.strictObject({
-    certFile: of(path),
-    keyFile: of(path),
-    caFile: of(path),
+    certFile: schemaFromValidator(path),
+    keyFile: schemaFromValidator(path),
+    caFile: schemaFromValidator(path),
     /**
      * Lists peers to refuse even though our CA signed their certificates. SIGHUP reloads all
      * identity files.
      */
-    revokedFile: of(path).optional(),
+    revokedFile: schemaFromValidator(path).optional(),
     /**
      * The CA's certificate revocation list (CRL). The agent also reloads it whenever it changes.
      */
-    crlFile: of(path).optional(),
-    renew: of(flag).optional(),
+    crlFile: schemaFromValidator(path).optional(),
+    renew: schemaFromValidator(flag).optional(),
   }),
   admin: z
     .strictObject({
-      listen: of(address).default({ host: '127.0.0.1', port: 7002 }),
+      listen: schemaFromValidator(address).default({ host: '127.0.0.1', port: 7002 }),
       /** Certificate names that may administer this agent, besides its own. */
-      operators: z.array(of(nodeId)).max(100).default([]),
+      operators: z.array(schemaFromValidator(nodeId)).max(100).default([]),
     })
     .prefault({}),
   metrics: z
     .strictObject({
-      listen: of(address).default({ host: '127.0.0.1', port: 7003 }),
+      listen: schemaFromValidator(address).default({ host: '127.0.0.1', port: 7003 }),
       hosts: z
         .array(z.string().regex(/^[\w.-]+$/, 'a host name, such as a.example'))
         .max(100)
         .default([]),
     })
     .prefault({}),
-  page: z.strictObject({ actions: z.array(of(word(PAGE_ACTIONS))).default([]) }).prefault({}),
-  traces: z.strictObject({ endpoint: of(httpUrl).optional() }).prefault({}),
-  flagsFile: of(path).optional(),
+  page: z
+    .strictObject({ actions: z.array(schemaFromValidator(keyword(PAGE_ACTIONS))).default([]) })
+    .prefault({}),
+  traces: z.strictObject({ endpoint: schemaFromValidator(httpUrl).optional() }).prefault({}),
+  flagsFile: schemaFromValidator(path).optional(),
   link: z
     .strictObject({
-      mode: of(NODE_FORMS.linkMode).default(NODE_DEFAULTS.linkMode),
+      mode: schemaFromValidator(NODE_VALIDATORS.linkMode).default(NODE_DEFAULTS.linkMode),
       modeRules: modeRules.prefault({}),
-      streams: of(NODE_FORMS.streams).default(NODE_DEFAULTS.streams),
-      threads: of(NODE_FORMS.threads).default('auto'),
-      chunkBytes: of(NODE_FORMS.chunkBytes).default(NODE_DEFAULTS.chunkBytes),
-      windowBytes: of(NODE_FORMS.windowBytes).default(NODE_DEFAULTS.windowBytes),
-      encryption: of(NODE_FORMS.encryption).default('on'),
-      cipher: of(NODE_FORMS.cipher).default(DEFAULT_CIPHER),
-      congestionControl: of(NODE_FORMS.congestionControl).default('auto'),
-      transport: of(NODE_FORMS.transport).default('auto'),
-      requireTransport: of(flag).default(false),
-      maxBandwidth: of(rate).default(0),
+      streams: schemaFromValidator(NODE_VALIDATORS.streams).default(NODE_DEFAULTS.streams),
+      threads: schemaFromValidator(NODE_VALIDATORS.threads).default('auto'),
+      chunkBytes: schemaFromValidator(NODE_VALIDATORS.chunkBytes).default(NODE_DEFAULTS.chunkBytes),
+      windowBytes: schemaFromValidator(NODE_VALIDATORS.windowBytes).default(
+        NODE_DEFAULTS.windowBytes,
+      ),
+      encryption: schemaFromValidator(NODE_VALIDATORS.encryption).default('on'),
+      cipher: schemaFromValidator(NODE_VALIDATORS.cipher).default(DEFAULT_CIPHER),
+      congestionControl: schemaFromValidator(NODE_VALIDATORS.congestionControl).default('auto'),
+      transport: schemaFromValidator(NODE_VALIDATORS.transport).default('auto'),
+      requireTransport: schemaFromValidator(flag).default(false),
+      maxBandwidth: schemaFromValidator(rate).default(0),
     })
     .refine((link) => !link.requireTransport || link.transport === 'rdma', {
       path: ['requireTransport'],
@@ -269,15 +273,17 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
   migrations: z
     .strictObject({
-      concurrent: of(NODE_FORMS.maxConcurrentMigrations).default(
+      concurrent: schemaFromValidator(NODE_VALIDATORS.maxConcurrentMigrations).default(
         NODE_DEFAULTS.maxConcurrentMigrations,
       ),
-      resumeGraceMs: of(NODE_FORMS.resumeGraceMs).default(NODE_DEFAULTS.resumeGraceMs),
-      allowPostcopy: of(flag).default(false),
-      directUnderKvm: of(flag).default(DIRECT_UNDER_KVM),
-      diskReferences: of(flag).default(true),
-      maxCpuPercent: of(NODE_FORMS.maxCpuPercent).default(0),
-      maxBandwidth: of(rate).default(0),
+      resumeGraceMs: schemaFromValidator(NODE_VALIDATORS.resumeGraceMs).default(
+        NODE_DEFAULTS.resumeGraceMs,
+      ),
+      allowPostcopy: schemaFromValidator(flag).default(false),
+      directUnderKvm: schemaFromValidator(flag).default(DIRECT_UNDER_KVM),
+      diskReferences: schemaFromValidator(flag).default(true),
+      maxCpuPercent: schemaFromValidator(NODE_VALIDATORS.maxCpuPercent).default(0),
+      maxBandwidth: schemaFromValidator(rate).default(0),
     })
     .prefault({}),
   /**
@@ -286,7 +292,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
    */
   qemu: z
     .strictObject({
-      binary: of(path).default('qemu-system-x86_64'),
+      binary: schemaFromValidator(path).default('qemu-system-x86_64'),
       args: z.array(z.string()).max(64).default([]),
       env: z.record(z.string(), z.string()).default({}),
       allow: z
@@ -309,8 +315,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   /** The libvirtd whose domains this host manages. A host without libvirt needs no setting. */
   libvirt: z
     .strictObject({
-      socket: of(path).default(DEFAULT_LIBVIRT_SOCKET),
-      sharedRam: of(flag).default(true),
+      socket: schemaFromValidator(path).default(DEFAULT_LIBVIRT_SOCKET),
+      sharedRam: schemaFromValidator(flag).default(true),
       /** What the XML of a domain from another host may name, besides libvirt's own directories. */
       allow: z
         .strictObject({
@@ -328,13 +334,17 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
    * again.
    */
   cache: z
-    .strictObject({ dir: of(path), maxBytes: of(cacheBytes), secretFile: of(path) })
+    .strictObject({
+      dir: schemaFromValidator(path),
+      maxBytes: schemaFromValidator(cacheBytes),
+      secretFile: schemaFromValidator(path),
+    })
     .nullable()
     .default(null),
   log: z
     .strictObject({
-      level: of(word(LOG_LEVELS)).default('info'),
-      format: of(word(LOG_FORMATS)).default('auto'),
+      level: schemaFromValidator(keyword(LOG_LEVELS)).default('info'),
+      format: schemaFromValidator(keyword(LOG_FORMATS)).default('auto'),
     })
     .prefault({}),
 });
@@ -343,15 +353,15 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
  * Wraps one of the library's validators as a zod schema, so that the library and the configuration
  * file accept the same values.
  */
-function of<T>(form: Form<T>): z.ZodType<T> {
+function schemaFromValidator<T>(validator: Validator<T>): z.ZodType<T> {
   return z.unknown().transform((value, context): T => {
-    const read = form.read(value);
+    const read = validator.read(value);
     if (read !== null) return read;
     context.addIssue({
       code: 'custom',
-      message: form.allowed,
+      message: validator.allowed,
       input: value,
-      params: { isSecret: form.isSecret },
+      params: { isSecret: validator.isSecret },
     });
     return z.NEVER;
   }) as unknown as z.ZodType<T>;

@@ -9,7 +9,7 @@ export function decodeConfigText(bytes: Uint8Array, source: string): string {
     // The decoder strips a byte-order mark.
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch (cause) {
-    throw new DwcpError('ERR_DWCP_CONFIG', `${source}: ${whereItBreaks(bytes)}`, {
+    throw new DwcpError('ERR_DWCP_CONFIG', `${source}: ${describeInvalidUtf8(bytes)}`, {
       hint: 'Save the file as UTF-8.',
       cause,
     });
@@ -28,16 +28,16 @@ function encodingOf([first, second, third, fourth]: Uint8Array): string {
   return 'utf-8';
 }
 
-function whereItBreaks(bytes: Uint8Array): string {
+function describeInvalidUtf8(bytes: Uint8Array): string {
   const valid = new TextDecoder('utf-8').decode(bytes).split('\uFFFD', 1)[0] ?? '';
   return `line ${valid.split('\n').length} has a character that is not UTF-8`;
 }
 
 /** Drops null values. YAML yields null for a bare key, such as a section whose keys are all commented out. */
 export function withoutEmpty(document: Record<string, unknown>): Record<string, unknown> {
-  const said = Object.entries(document).filter(([, value]) => value !== null);
+  const entries = Object.entries(document).filter(([, value]) => value !== null);
   return Object.fromEntries(
-    said.map(([key, value]) => [key, isMap(value) ? withoutEmpty(value) : value]),
+    entries.map(([key, value]) => [key, isMap(value) ? withoutEmpty(value) : value]),
   );
 }
 
@@ -60,10 +60,10 @@ export function parseConfigYaml(text: string): unknown {
 
 function mergeRepeated(map: YAMLMap): void {
   for (const pair of map.items.splice(0)) {
-    const earlier = map.get(pair.key);
-    if (earlier instanceof YAMLMap && pair.value instanceof YAMLMap) {
-      earlier.items.push(...pair.value.items);
-      mergeRepeated(earlier);
+    const earlierEntry = map.get(pair.key);
+    if (earlierEntry instanceof YAMLMap && pair.value instanceof YAMLMap) {
+      earlierEntry.items.push(...pair.value.items);
+      mergeRepeated(earlierEntry);
     } else map.add(pair, true);
   }
 }

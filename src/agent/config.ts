@@ -58,7 +58,7 @@ export function parseAgentConfig(
     );
   }
   refuseDuplicates(result.data, source);
-  refuseStrangers(result.data, source);
+  checkVotersAreKnown(result.data, source);
   return result.data;
 }
 
@@ -145,16 +145,16 @@ export function leafPaths(level: z.ZodType = agentConfigSchema): readonly (reado
 }
 
 function refuseDuplicates(config: AgentConfig, source: string): void {
-  const seen = new Set([config.id]);
+  const seenIds = new Set([config.id]);
   config.peers.forEach((peer, index) => {
-    if (seen.has(peer.id)) {
+    if (seenIds.has(peer.id)) {
       throw new DwcpError(
         'ERR_DWCP_CONFIG',
         `${source}: peers.${index}.id: "${peer.id}" is named twice`,
         { hint: 'Give every host its own id, and do not list this host among its peers.' },
       );
     }
-    seen.add(peer.id);
+    seenIds.add(peer.id);
   });
 }
 
@@ -162,7 +162,7 @@ function refuseDuplicates(config: AgentConfig, source: string): void {
  * Every voter must be this host or a configured peer. A host that is not listed as a voter joins
  * the voters' cluster.
  */
-function refuseStrangers(config: AgentConfig, source: string): void {
+function checkVotersAreKnown(config: AgentConfig, source: string): void {
   const { voters } = config.group;
   const hosts = [config.id, ...config.peers.map(({ id }) => id)];
   const wrong = voters.find((voter, index) => {

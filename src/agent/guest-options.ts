@@ -42,11 +42,11 @@ export function makeGuest(
   switch (kind) {
     case 'memory': {
       const known = 'memoryBytes, dirtyBytesPerSec, workingSetBytes and zeroShare';
-      return library.memoryGuest({ ...checked(memoryOptions, options, known), name });
+      return library.memoryGuest({ ...validate(memoryOptions, options, known), name });
     }
     case 'qemu': {
       const known = 'either args or qmpPath (an absolute path), and sharedDisks';
-      return library.qemuGuest({ qemu, ...checked(qemuOptions, options, known), name });
+      return library.qemuGuest({ qemu, ...validate(qemuOptions, options, known), name });
     }
     default:
       throw new DwcpError('ERR_DWCP_USAGE', `VM "${name}" has the unknown kind "${kind}"`, {
@@ -55,7 +55,7 @@ export function makeGuest(
   }
 }
 
-function checked<T>(schema: z.ZodType<T>, options: object, known: string): T {
+function validate<T>(schema: z.ZodType<T>, options: object, known: string): T {
   const result = schema.safeParse(options);
   if (result.success) return result.data;
   const issue = result.error.issues[0];

@@ -30,7 +30,7 @@ export function healthOf(node: DwcpNode): Health {
     hasQuorum: leader !== null,
     isReady: leader !== null && refusal === null && !isShuttingDown && hostProblems.length === 0,
     problems: [
-      ...(leader === null ? [noQuorum(problem)] : []),
+      ...(leader === null ? [describeNoQuorum(problem)] : []),
       ...(refusal === null ? [] : [refusal]),
       ...hostProblems,
       ...members.flatMap(problemOf),
@@ -51,7 +51,7 @@ export function healthOf(node: DwcpNode): Health {
 const TWO_VOTERS =
   'the cluster has two voters, so losing either one stops all decisions; add a third host, or a witness with: dwcp group add HOST --witness';
 
-function noQuorum(cause: string | null): string {
+function describeNoQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
 }
 
@@ -94,17 +94,17 @@ export function logQuorum(node: DwcpNode, logger: Pick<Logger, 'warn' | 'info'>)
   let hasWarned = false;
   const warn = (): void => {
     hasWarned = true;
-    logger.warn(noQuorum(node.group().problem));
+    logger.warn(describeNoQuorum(node.group().problem));
   };
-  const look = (leader: string | null): void => {
+  const onLeaderChange = (leader: string | null): void => {
     clearTimeout(timer);
     if (leader === null) timer = setTimeout(warn, LEADERLESS_MS).unref();
     else if (hasWarned) logger.info({ leader }, 'the cluster has a quorum again');
     hasWarned = false;
   };
-  look(node.group().leader);
+  onLeaderChange(node.group().leader);
   const following = node.events$.subscribe(
-    (event) => event.type === 'leader' && look(event.leader),
+    (event) => event.type === 'leader' && onLeaderChange(event.leader),
   );
   return () => {
     clearTimeout(timer);

@@ -24,12 +24,12 @@ export interface ClusterVm {
 }
 
 /** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
-export interface Reports {
+export interface HostReports {
   readonly guests: ReadonlyMap<string, readonly GuestStatus[]>;
-  readonly defined: readonly Defined[];
+  readonly defined: readonly DefinedVm[];
 }
 
-interface Defined {
+interface DefinedVm {
   readonly vm: string;
   /** Absent for a libvirt domain. */
   readonly spec?: { readonly kind: GuestKind };
@@ -43,7 +43,7 @@ export type GuestsOf = (host: string) => Promise<readonly GuestStatus[]>;
 /** A host that hangs must not hold up the list for as long as a call may take. */
 const ANSWER_WITHIN_MS = 3_000;
 
-export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promise<Reports> {
+export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promise<HostReports> {
   const guests = new Map<string, readonly GuestStatus[]>();
   const hosts = new Set(node.owners().map(({ owner }) => owner));
   const ask = async (host: string): Promise<unknown> => guests.set(host, await guestsOf(host));
@@ -56,14 +56,14 @@ export async function collectReports(node: DwcpNode, guestsOf: GuestsOf): Promis
 }
 
 /** Sorted by name. */
-export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm[] {
+export function clusterVms(node: DwcpNode, reports: HostReports): readonly ClusterVm[] {
   const owners = new Map(node.owners().map((owner) => [owner.vm, owner]));
   const defined = new Map(reports.defined.map((each) => [each.vm, each]));
   const byName = (guests: readonly GuestStatus[]) =>
     new Map(guests.map((each) => [each.name, each]));
   const reported = new Map([...reports.guests].map(([host, guests]) => [host, byName(guests)]));
-  const here = byName(node.guests());
-  reported.set(node.id, here);
+  const localGuests = byName(node.guests());
+  reported.set(node.id, localGuests);
   const members = node.groupMembers();
   const down = new Set(members.flatMap(({ host, connected }) => (connected === false ? host : [])));
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
@@ -72,7 +72,7 @@ export function clusterVms(node: DwcpNode, reports: Reports): readonly ClusterVm
     return guest?.state ?? (reported.has(owner.owner) ? 'stopped' : 'unknown');
   };
   const waiting = new Map(node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]));
-  const names = new Set([...owners.keys(), ...defined.keys(), ...here.keys()]);
+  const names = new Set([...owners.keys(), ...defined.keys(), ...localGuests.keys()]);
   return [...names].sort().map((name) => {
     const owner = owners.get(name);
     const definition = defined.get(name);

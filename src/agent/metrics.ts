@@ -196,21 +196,21 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
 type Peer = ReturnType<DwcpNode['peers']>[number];
 
 function addGroupSeries(registry: Registry, node: DwcpNode): void {
-  const ofGroup = (name: string, help: string, value: (group: Group) => number) =>
+  const groupGauge = (name: string, help: string, value: (group: Group) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
-  ofGroup('dwcp_group_has_leader', '1 while this host knows a leader.', (group) =>
+  groupGauge('dwcp_group_has_leader', '1 while this host knows a leader.', (group) =>
     group.leader === null ? 0 : 1,
   );
-  ofGroup('dwcp_group_is_leader', '1 while this host is the leader.', (group) =>
+  groupGauge('dwcp_group_is_leader', '1 while this host is the leader.', (group) =>
     group.leader === node.id ? 1 : 0,
   );
-  ofGroup('dwcp_group_term', 'Current election term.', (group) => group.term);
-  ofGroup(
+  groupGauge('dwcp_group_term', 'Current election term.', (group) => group.term);
+  groupGauge(
     'dwcp_group_commit_index',
     'Index of the last committed log entry.',
     (group) => group.commitIndex,
   );
-  ofGroup(
+  groupGauge(
     'dwcp_group_applied_index',
     'Index of the last log entry applied here.',
     (group) => group.appliedIndex,
@@ -225,32 +225,32 @@ type Group = ReturnType<DwcpNode['group']>;
 /** An agent without a cache has none of these series. */
 function addCacheSeries(registry: Registry, node: DwcpNode): void {
   if (node.contentCache() === null) return;
-  const ofCache = (name: string, help: string, value: (cache: ContentCacheCounters) => number) =>
+  const cacheGauge = (name: string, help: string, value: (cache: ContentCacheCounters) => number) =>
     gauge(registry, name, help, [], (series) => {
       const cache = node.contentCache();
       if (cache !== null) series.set(value(cache));
     });
-  ofCache('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
-  ofCache('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
-  ofCache('dwcp_content_cache_max_bytes', 'Size limit of the cache.', (cache) => cache.bytesMax);
-  ofCache('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
-  ofCache('dwcp_content_cache_misses', 'Pages not found in the cache.', (cache) => cache.misses);
-  ofCache(
+  cacheGauge('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
+  cacheGauge('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
+  cacheGauge('dwcp_content_cache_max_bytes', 'Size limit of the cache.', (cache) => cache.bytesMax);
+  cacheGauge('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
+  cacheGauge('dwcp_content_cache_misses', 'Pages not found in the cache.', (cache) => cache.misses);
+  cacheGauge(
     'dwcp_content_cache_saved_bytes',
     'Uncompressed bytes that cache hits saved.',
     (cache) => cache.savedBytes,
   );
-  ofCache(
+  cacheGauge(
     'dwcp_content_cache_corrupt_pages',
     'Cached pages found corrupt and sent again.',
     (cache) => cache.corruptPages,
   );
-  ofCache(
+  cacheGauge(
     'dwcp_content_cache_evicted_pages',
     'Pages evicted from the cache.',
     (cache) => cache.evictedPages,
   );
-  ofCache(
+  cacheGauge(
     'dwcp_content_cache_write_errors',
     'Pages that could not be written to the cache.',
     (cache) => cache.writeErrors,

@@ -8,7 +8,7 @@ import type { AgentConfig } from '../agent/config.ts';
 import { CONFIG_DEFAULTS, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import { DwcpError } from '../util/errors.ts';
 import { address } from '../util/input/address.ts';
-import { accept } from '../util/input/form.ts';
+import { validateInput } from '../util/input/validator.ts';
 import type { JsonOption } from './output.ts';
 
 export interface ConnectionOptions extends JsonOption {
@@ -68,7 +68,7 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
   const at =
     options.agent === undefined
       ? (config?.admin.listen ?? { host: '127.0.0.1', port: 7002 })
-      : accept(address, '--agent', options.agent);
+      : validateInput(address, '--agent', options.agent);
   const { AdminClient } = await import('../agent/admin-client.ts');
   const { loadNode } = await import('../identity/files.ts');
   return new AdminClient({

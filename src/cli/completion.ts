@@ -48,12 +48,12 @@ export async function complete(
   namesOf: (kind: NameKind) => Promise<readonly string[]>,
 ): Promise<readonly string[]> {
   const current = words.at(-1) ?? '';
-  const expected = expectedAfter(program, words.slice(0, -1), current.startsWith('-'));
+  const expected = expectedArgumentAfter(program, words.slice(0, -1), current.startsWith('-'));
   const candidates = typeof expected === 'string' ? await namesOf(expected) : expected;
   return candidates.filter((candidate) => candidate.startsWith(current));
 }
 
-function expectedAfter(
+function expectedArgumentAfter(
   program: Command,
   words: readonly string[],
   isOption: boolean,

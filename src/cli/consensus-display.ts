@@ -5,18 +5,18 @@ import type { ClusterView } from '../ports/group/ownership.ts';
 /** Returns no lines for an older agent that does not report its consensus state. */
 export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
   if (consensus === undefined) return [];
-  const { engine, era, sinceMs, why, motions, reputes } = consensus;
+  const { engine, era, sinceMs, why, motions: proposals, reputes } = consensus;
   const since = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
   const lines = [
     `consensus ${engine}, era ${era}${since}: ${why}`,
-    ...motions.map(({ what, by, needed }) => {
+    ...proposals.map(({ what, by, needed }) => {
       const next =
         by.length < needed
           ? `${needed - by.length} more must consent`
           : 'the voters are signing the handover';
       return `  "${what}" has the consent of ${by.join(', ')}; ${next}`;
     }),
-    ...reputes.map(describeRepute),
+    ...reputes.map(describeReputation),
   ];
   // Some of this text comes from other hosts, so control characters are replaced to prevent
   // terminal escape injection.
@@ -38,7 +38,7 @@ export function describeCluster(cluster: ClusterView | undefined): readonly stri
   ];
 }
 
-function describeRepute({
+function describeReputation({
   host,
   suspicion,
   suspectedOf,

@@ -11,7 +11,7 @@ const DATE = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
  * for any other text and for a time in the past.
  */
 export function msUntil(text: string, now: Date, option = '--by'): number {
-  const ms = momentOf(text, now) - now.getTime();
+  const ms = parseMoment(text, now) - now.getTime();
   if (ms > 0) return Math.ceil(ms);
   const what = Number.isNaN(ms) ? 'is not a valid time' : 'is not in the future';
   throw new DwcpError('ERR_DWCP_USAGE', `${option} "${text}" ${what}`, {
@@ -24,7 +24,7 @@ export function cutoverTime(text: string, now: Date = new Date()): number {
   return now.getTime() + msUntil(text, now, '--cutover-at');
 }
 
-function momentOf(text: string, now: Date): number {
+function parseMoment(text: string, now: Date): number {
   const clock = CLOCK.exec(text);
   const parts = (clock ?? SPAN.exec(text.replaceAll(' ', '')))?.slice(1);
   if (parts === undefined) return DATE.test(text) ? Date.parse(text) : Number.NaN;

@@ -34,12 +34,12 @@ export function diskOptions({ disks, disk = [], overwrite = false }: DiskOptions
   const choices = new Map<string, string>();
   for (const arg of disk) {
     const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(arg) ?? [];
-    if (!isDiskChoice(choice)) throw wrong(`--disk cannot be "${arg}"`);
-    if (choices.has(name)) throw wrong(`--disk names "${name}" twice`);
+    if (!isDiskChoice(choice)) throw diskUsageError(`--disk cannot be "${arg}"`);
+    if (choices.has(name)) throw diskUsageError(`--disk names "${name}" twice`);
     choices.set(name, choice);
   }
   if (overwrite && ![...choices.values()].some((choice) => choice.startsWith('/'))) {
-    throw wrong('--overwrite needs a destination path given with --disk');
+    throw diskUsageError('--overwrite needs a destination path given with --disk');
   }
   return { disks, diskChoices: Object.fromEntries(choices), overwriteDisks: overwrite };
 }
@@ -50,7 +50,7 @@ export function describeDisk({ name, usedBytes, file, wireBytes, verified }: Mov
   return `disk ${name} -> ${file}: ${sizes}, ${verified === null ? 'not compared' : compared}`;
 }
 
-function wrong(what: string): DwcpError {
+function diskUsageError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', what, {
     hint: 'Use --disk vda=copy, --disk vda=shared or --disk vda=/full/path, once per disk.',
   });

@@ -6,7 +6,7 @@ import { DwcpError } from '../util/errors.ts';
 import { type JsonOption, printResult } from './output.ts';
 import { describeHeldPlan, describeStep } from './plan-display.ts';
 
-const LOOK_EVERY_MS = 200;
+const POLL_INTERVAL_MS = 200;
 /** How long to wait for an unreachable agent. An agent resumes its plans after a restart. */
 const RESTART_WITHIN_MS = 60_000;
 
@@ -27,47 +27,47 @@ export async function follow(client: AdminClient, options: JsonOption, plan: Pla
   let before: Plan | null = null;
   let now = plan;
   for (;;) {
-    tell(options, before, now);
+    printPlanProgress(options, before, now);
     if (now.state === 'ended') break;
     if (now.isHolding && now.goal.hold) {
       return printResult(options, { plan: now }, describeHeldPlan(now));
     }
-    await delay(LOOK_EVERY_MS);
+    await delay(POLL_INTERVAL_MS);
     before = now;
-    now = await lookAt(client, id);
+    now = await fetchPlan(client, id);
   }
-  const left = [...now.moves.filter(({ state }) => state !== 'moved'), ...now.stays];
-  const names = left.map(({ vm }) => vm).join(', ');
+  const unmovedVms = [...now.moves.filter(({ state }) => state !== 'moved'), ...now.stays];
+  const names = unmovedVms.map(({ vm }) => vm).join(', ');
   const damaged = now.moves.filter(({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT');
   if (damaged.length > 0) {
     const what = `memory or disks differed after the switchover: ${damaged.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
-    const rest = left.length === 0 ? '' : `; not migrated: ${names}`;
+    const rest = unmovedVms.length === 0 ? '' : `; not migrated: ${names}`;
     throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + rest, {
       hint: 'These VMs run at their destinations. Restart them and check their data.',
     });
   }
-  if (left.length === 0) return;
+  if (unmovedVms.length === 0) return;
   throw new DwcpError('ERR_DWCP_PLACEMENT', `these VMs were not migrated: ${names}`, {
     hint: 'The lines above say why. Fix the cause and run the command again.',
   });
 }
 
-function tell({ json }: JsonOption, before: Plan | null, now: Plan): void {
-  const steps = now.moves.map((move, at) => describeStep(before?.moves[at], move));
-  const news = steps.filter((step) => step !== null);
-  if (json === true && (news.length > 0 || now.state !== before?.state)) {
+function printPlanProgress({ json }: JsonOption, before: Plan | null, now: Plan): void {
+  const steps = now.moves.map((migration, at) => describeStep(before?.moves[at], migration));
+  const changedSteps = steps.filter((step) => step !== null);
+  if (json === true && (changedSteps.length > 0 || now.state !== before?.state)) {
     process.stdout.write(`${JSON.stringify({ plan: now })}\n`);
   }
-  if (json !== true) for (const line of news) process.stdout.write(`${line}\n`);
+  if (json !== true) for (const line of changedSteps) process.stdout.write(`${line}\n`);
 }
 
-async function lookAt(client: AdminClient, id: string): Promise<Plan> {
+async function fetchPlan(client: AdminClient, id: string): Promise<Plan> {
   const endMs = performance.now() + RESTART_WITHIN_MS;
-  for (let looks = 0; performance.now() < endMs; looks += 1) {
-    const plan = (await client.plans().catch(noneWhileAway)).find((each) => each.id === id);
+  for (let polls = 0; performance.now() < endMs; polls += 1) {
+    const plan = (await client.plans().catch(emptyIfUnreachable)).find((each) => each.id === id);
     if (plan !== undefined) return plan;
-    if (looks === 0) process.stderr.write('the agent is unreachable; waiting for it to restart\n');
-    await delay(LOOK_EVERY_MS);
+    if (polls === 0) process.stderr.write('the agent is unreachable; waiting for it to restart\n');
+    await delay(POLL_INTERVAL_MS);
   }
   throw new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
@@ -78,7 +78,7 @@ async function lookAt(client: AdminClient, id: string): Promise<Plan> {
   );
 }
 
-function noneWhileAway(error: unknown): readonly Plan[] {
+function emptyIfUnreachable(error: unknown): readonly Plan[] {
   if (error instanceof DwcpError && error.code === 'ERR_DWCP_PEER_UNREACHABLE') return [];
   throw error;
 }

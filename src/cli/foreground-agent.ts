@@ -1,5 +1,5 @@
 /** `dwcp agent`: the agent of `startAgent`, with the command's output. */
-import { launchAgent } from '../agent/life/launch.ts';
+import { launchAgent } from '../agent/lifecycle/launch.ts';
 import { isJournal } from '../agent/log/destination.ts';
 import type { AgentOptions } from './commands/agent.ts';
 import type { Library } from './library.ts';

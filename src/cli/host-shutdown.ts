@@ -20,7 +20,7 @@ export interface PrepareOptions extends ConnectionOptions {
   readonly fromSystemd?: true;
 }
 
-const LOOK_EVERY_MS = 250;
+const POLL_INTERVAL_MS = 250;
 const READY_WITHIN_MS = 90_000;
 
 export async function prepareShutdown(options: PrepareOptions): Promise<void> {
@@ -34,8 +34,8 @@ export async function prepareShutdown(options: PrepareOptions): Promise<void> {
       hint: 'Their processes hang, or their migrations are undecided. See: dwcp vm list',
     });
   }
-  const but = killed.length === 0 ? '' : `; had to kill ${killed.join(', ')}`;
-  printResult(options, progress, `no VM is left, and the host may go down${but}`);
+  const killedSuffix = killed.length === 0 ? '' : `; had to kill ${killed.join(', ')}`;
+  printResult(options, progress, `no VM is left, and the host may go down${killedSuffix}`);
 }
 
 /** Null if only the unit is being stopped, as by an upgrade of the package. */
@@ -46,7 +46,7 @@ async function followSystemd(options: PrepareOptions): Promise<ShutdownProgress 
   const isPowerOff = /\s(?:poweroff|halt)\.target\s+start\s/.test(jobs);
   try {
     return await follow(options, isPowerOff).catch((error: unknown) => {
-      if (!isSilence(error)) throw error;
+      if (!isAgentUnreachable(error)) throw error;
       // The agent may have been stopped on purpose, so it is started only where a guest needs it.
       return hasVmProcess() ? followOwnAgent(options) : { isOver: true, remaining: [], killed: [] };
     });
@@ -98,30 +98,30 @@ async function followOwnAgent(options: PrepareOptions): Promise<ShutdownProgress
       // This agent ends before libvirt's own domains do, so fencing must wait as for a reboot.
       return await follow(options, false);
     } catch (error) {
-      if (!isSilence(error) || hasEnded(agent) || performance.now() > untilMs) {
+      if (!isAgentUnreachable(error) || hasEnded(agent) || performance.now() > untilMs) {
         agent.kill('SIGKILL');
         throw error;
       }
-      await delay(LOOK_EVERY_MS);
+      await delay(POLL_INTERVAL_MS);
     }
   }
 }
 
 function follow(options: PrepareOptions, isPowerOff: boolean): Promise<ShutdownProgress> {
   return withAgent(options, async (client) => {
-    let shown = '';
+    let lastOutput = '';
     for (;;) {
       const progress = await client.prepareShutdown({ isPowerOff });
       if (progress.isOver) return progress;
       const remaining = progress.remaining.join(', ');
-      if (remaining !== shown && remaining !== '') report(`waiting for ${remaining}`);
-      shown = remaining;
-      await delay(LOOK_EVERY_MS);
+      if (remaining !== lastOutput && remaining !== '') report(`waiting for ${remaining}`);
+      lastOutput = remaining;
+      await delay(POLL_INTERVAL_MS);
     }
   });
 }
 
-function isSilence(error: unknown): boolean {
+function isAgentUnreachable(error: unknown): boolean {
   const codes = ['ERR_DWCP_PEER_UNREACHABLE', 'ERR_DWCP_TIMEOUT', 'ERR_DWCP_CLOSED'];
   return error instanceof DwcpError && codes.includes(error.code);
 }

@@ -36,7 +36,7 @@ import { exitCodeOf, printFailure } from './output.ts';
 
 /** Sets `process.exitCode`: 0 success, 1 failure, 2 wrong usage. */
 export async function main(argv: string[]): Promise<void> {
-  process.stdout.on('error', endWithReader);
+  process.stdout.on('error', exitOnClosedPipe);
   let vm: string | null = null;
   try {
     const program = buildProgram().hook('preAction', (_program, command) => {
@@ -57,7 +57,7 @@ function vmOf(command: Command): string | null {
 }
 
 /** Exits successfully when the reader of stdout closes the pipe early, as `head` does. */
-function endWithReader(error: NodeJS.ErrnoException): void {
+function exitOnClosedPipe(error: NodeJS.ErrnoException): void {
   if (error.code !== 'EPIPE') throw error;
   process.exit(0);
 }

@@ -54,8 +54,10 @@ function showLines(): MigrationDisplay {
     update: (progress) => {
       const { phase, round, isWaiting, hold } = progress;
       // A held migration may run thousands of rounds.
-      const news = hold?.isHolding ? `${hold.downtimeMs === null} ${hold.problem?.message}` : round;
-      const step = `${phase} ${news} ${isWaiting}`;
+      const detail = hold?.isHolding
+        ? `${hold.downtimeMs === null} ${hold.problem?.message}`
+        : round;
+      const step = `${phase} ${detail} ${isWaiting}`;
       if (step === last) return;
       last = step;
       process.stderr.write(`${describeProgress(progress)}\n`);
@@ -70,8 +72,8 @@ function showLines(): MigrationDisplay {
  */
 function percentDone(progress: MigrationProgress): number {
   if (progress.totalBytes === 0) return 0;
-  const left = Math.min(progress.remainingBytes, progress.totalBytes);
-  return 100 * (1 - left / progress.totalBytes);
+  const remainingBytes = Math.min(progress.remainingBytes, progress.totalBytes);
+  return 100 * (1 - remainingBytes / progress.totalBytes);
 }
 
 export function describeProgress(progress: MigrationProgress): string {

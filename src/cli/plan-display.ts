@@ -4,7 +4,7 @@ import { formatBytes } from '../util/units.ts';
 import { formatMoment, formatSpan } from './deadline.ts';
 import { formatTable } from './output.ts';
 
-const BASES: Readonly<Record<MoveEstimate['basis'], string>> = {
+const ESTIMATE_BASIS_LABELS: Readonly<Record<MoveEstimate['basis'], string>> = {
   forecast: 'forecast',
   moves: 'earlier migrations',
   limit: 'configured limit',
@@ -14,26 +14,30 @@ const BASES: Readonly<Record<MoveEstimate['basis'], string>> = {
 
 /** `now` is the time at which the plan was proposed. The deadline is relative to it. */
 export function describePlan(plan: Plan, now: Date): string {
-  const { id, goal, moves, stays } = plan;
-  const rows = moves.map(({ vm, memoryBytes, from, to, estimate }) => [
+  const { id, goal, moves: migrations, stays } = plan;
+  const rows = migrations.map(({ vm, memoryBytes, from, to, estimate }) => [
     vm,
     formatBytes(memoryBytes),
     `${from} -> ${to}`,
     describeTime(estimate?.startMs),
     describeTime(estimate?.endMs),
-    BASES[estimate?.basis ?? 'none'],
+    ESTIMATE_BASIS_LABELS[estimate?.basis ?? 'none'],
   ]);
   const header = ['VM', 'MEMORY', 'HOSTS', 'STARTS', 'ENDS', 'ESTIMATE BASED ON'];
-  const count = moves.length === 1 ? '1 migration' : `${moves.length} migrations`;
+  const count = migrations.length === 1 ? '1 migration' : `${migrations.length} migrations`;
   const staying = stays.length === 0 ? '' : `, ${stays.length} cannot migrate`;
   return [
-    `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(moves)}${staying}`,
+    `plan ${id} (${describeGoal(goal)}): ${count}${describeLength(migrations)}${staying}`,
     ...(rows.length === 0 ? [] : [formatTable(header, rows)]),
-    ...moves.flatMap(({ vm, warnings = [] }) => warnings.map((text) => `warning: ${vm}: ${text}`)),
-    ...stays.flatMap(describeStay),
-    ...moves.flatMap(({ vm, problem }) => (problem === null ? [] : `${vm}: ${problem.message}`)),
+    ...migrations.flatMap(({ vm, warnings = [] }) =>
+      warnings.map((text) => `warning: ${vm}: ${text}`),
+    ),
+    ...stays.flatMap(describeStayingVm),
+    ...migrations.flatMap(({ vm, problem }) =>
+      problem === null ? [] : `${vm}: ${problem.message}`,
+    ),
     ...describeProof(plan),
-    ...moves
+    ...migrations
       .filter(outrunsLink)
       .map(({ vm }) => `${vm} writes memory faster than its link can copy it`),
     ...describeDeadline(plan, now),
@@ -43,8 +47,8 @@ export function describePlan(plan: Plan, now: Date): string {
 /**
  * The migrations that may miss the deadline, including those whose duration cannot be estimated.
  */
-export function lateMoves({ moves }: Plan): readonly PlannedMove[] {
-  return moves.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
+export function lateMigrations({ moves: migrations }: Plan): readonly PlannedMove[] {
+  return migrations.filter(({ estimate }) => estimate !== undefined && estimate.lateMs !== 0);
 }
 
 function describeProof({ isOptimal, goal, stays }: Plan): readonly string[] {
@@ -59,26 +63,26 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
   const { withinMs } = plan.goal;
   if (withinMs === undefined || plan.moves.length === 0) return [];
   const deadline = formatMoment(now, withinMs);
-  const late = lateMoves(plan);
+  const late = lateMigrations(plan);
   const unknown = late.filter(({ estimate }) => estimate?.endMs === null);
   const lines = late
-    .filter((move) => !unknown.includes(move))
+    .filter((migration) => !unknown.includes(migration))
     .map(({ vm, estimate }) => {
       const { endMs = null, lateMs = null } = estimate ?? {};
       if (endMs !== null && endMs > withinMs) {
         return `${vm} will miss ${deadline} by ${formatSpan(endMs - withinMs)}`;
       }
-      const by = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
-      return `${vm} may miss ${deadline}${by} if its link is slow`;
+      const latenessSuffix = lateMs === null ? '' : ` by ${formatSpan(lateMs)}`;
+      return `${vm} may miss ${deadline}${latenessSuffix} if its link is slow`;
     });
   const names = unknown.map(({ vm }) => vm).join(', ');
   if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
   return lines.length > 0 ? lines : [`every migration should end before ${deadline}`];
 }
 
-function describeLength(moves: readonly PlannedMove[]): string {
+function describeLength(migrations: readonly PlannedMove[]): string {
   const last = (key: 'endMs' | 'latestEndMs'): number =>
-    Math.max(...moves.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
+    Math.max(...migrations.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
   const spans = [last('endMs'), last('latestEndMs')].filter(Number.isFinite).map(formatSpan);
   return spans.length === 0 ? '' : ` in ${[...new Set(spans)].join(' to ')}`;
 }
@@ -95,7 +99,7 @@ export function describeGoal({ type, subject }: PlanGoal): string {
   return subject === '' ? type : `${type} ${subject}`;
 }
 
-function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] {
+function describeStayingVm({ vm, refusals, conflict }: StayingVm): readonly string[] {
   if (refusals.length === 0) return [`${vm} stays: there is no other host`];
   const reasons = new Map<string, string[]>();
   for (const { host, rule, reason } of refusals) {
@@ -113,13 +117,13 @@ function describeStay({ vm, refusals, conflict }: StayingVm): readonly string[] 
 export function describeStep(before: PlannedMove | undefined, now: PlannedMove): string | null {
   const isSame = (before ? stateOf(before) : 'waiting') === stateOf(now);
   if (isSame && (before ?? now).to === now.to) return null;
-  return describeMove(now);
+  return describePlannedMigration(now);
 }
 
-export function describeHeldPlan({ id, moves, stays }: Plan): string {
+export function describeHeldPlan({ id, moves: migrations, stays }: Plan): string {
   return [
     `plan ${id} is held:`,
-    ...moves.map((move) => `  ${describeMove(move)}`),
+    ...migrations.map((migration) => `  ${describePlannedMigration(migration)}`),
     ...stays.map(({ vm }) => `  ${vm} stays`),
     `switch over with: dwcp cutover ${id}`,
   ].join('\n');
@@ -129,13 +133,13 @@ function stateOf({ state, hold }: PlannedMove): string {
   return hold === undefined ? state : 'holding';
 }
 
-function describeMove(move: PlannedMove): string {
-  const { vm, from, to, problem, hold } = move;
+function describePlannedMigration(migration: PlannedMove): string {
+  const { vm, from, to, problem, hold } = migration;
   const downtimeMs = hold?.downtimeMs ?? null;
   const downtime = downtimeMs === null ? '' : `, predicted downtime ${downtimeMs} ms`;
   const why = problem === null ? '' : `: ${problem.code}: ${problem.message}`;
-  const warnings = ((move.state === 'moved' && move.warnings) || [])
+  const warnings = ((migration.state === 'moved' && migration.warnings) || [])
     .map((warning) => `\n  warning: ${warning}`)
     .join('');
-  return `${vm} ${from} -> ${to} ${stateOf(move)}${downtime}${why}${warnings}`;
+  return `${vm} ${from} -> ${to} ${stateOf(migration)}${downtime}${why}${warnings}`;
 }

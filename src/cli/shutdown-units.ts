@@ -5,7 +5,7 @@
  */
 import { VMS_UNIT } from '../hypervisors/systemd-scope.ts';
 
-const OUTLASTS_VMS = `# At shutdown, this unit stays until dwcp has shut down or migrated the host's VMs.
+const STOP_AFTER_VMS_DROP_IN = `# At shutdown, this unit stays until dwcp has shut down or migrated the host's VMs.
 [Unit]
 Before=${VMS_UNIT}
 `;
@@ -44,10 +44,10 @@ Before=libvirt-guests.service
 # Not Wants=: that unit's order is for the shutdown, and must not delay its start.
 ExecStartPre=-systemctl start --no-block --job-mode=ignore-dependencies ${VMS_UNIT}
 `,
-    'dwcp-guest-.scope.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+    'dwcp-guest-.scope.d/dwcp-shutdown.conf': STOP_AFTER_VMS_DROP_IN,
     // libvirt orders its domains only while libvirt-guests.service is enabled.
-    'machine-.scope.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+    'machine-.scope.d/dwcp-shutdown.conf': STOP_AFTER_VMS_DROP_IN,
     // remote-fs.target does not order mounts with the option nofail or noauto.
-    'mount.d/dwcp-shutdown.conf': OUTLASTS_VMS,
+    'mount.d/dwcp-shutdown.conf': STOP_AFTER_VMS_DROP_IN,
   };
 }

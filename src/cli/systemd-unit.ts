@@ -2,7 +2,7 @@
 
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
-import { EXIT_PERMANENT } from '../agent/life/exit-status.ts';
+import { EXIT_PERMANENT } from '../agent/lifecycle/exit-status.ts';
 import { mountScript, RAM_UNIT, ramUnits } from './ram-unit.ts';
 import { shutdownUnits } from './shutdown-units.ts';
 

@@ -23,8 +23,8 @@ type Adopted =
   | { readonly result: 'failed'; readonly vm: string; readonly error: DwcpError };
 
 export function addAdoptCommand(vm: Command): void {
-  const ofDomains = (flags: string, about: string): Option =>
-    new Option(flags, about).conflicts('qmp');
+  const domainOption = (flags: string, description: string): Option =>
+    new Option(flags, description).conflicts('qmp');
   const command = addCommand(
     vm,
     'adopt [vm]',
@@ -32,18 +32,18 @@ export function addAdoptCommand(vm: Command): void {
     'dwcp vm adopt --libvirt --all --shared-disk /srv/nfs',
   )
     .option('--qmp <path>', "the QEMU's QMP Unix socket; no other client may be connected")
-    .addOption(ofDomains('--libvirt', "adopt the domain of that name in this host's libvirt"))
-    .addOption(ofDomains('--all', 'adopt all domains that are not managed yet, running or not'))
+    .addOption(domainOption('--libvirt', "adopt the domain of that name in this host's libvirt"))
+    .addOption(domainOption('--all', 'adopt all domains that are not managed yet, running or not'))
     .option(
       '--shared-disk <path...>',
       'a writable disk that every host sees, which migrations do not copy; for domains also a directory',
     )
-    .addOption(ofDomains('--autostart', 'start the domain again after its host reboots'))
+    .addOption(domainOption('--autostart', 'start the domain again after its host reboots'))
     .addOption(
-      ofDomains('--no-autostart', 'do not; by default the setting of libvirt is taken over'),
+      domainOption('--no-autostart', 'do not; by default the setting of libvirt is taken over'),
     )
     .addOption(
-      ofDomains(
+      domainOption(
         '--disks-are-current',
         "boot from this host's definition even if the cluster knows of newer disks",
       ).conflicts('all'),
@@ -64,9 +64,9 @@ async function adoptDomains(name: string | undefined, options: AdoptOptions): Pr
   await withAgent(options, async (client) => {
     const managed = name === undefined ? await managedDomains(client) : [];
     for (const vm of name === undefined ? await client.localDomains() : [name]) {
-      const known = managed.find((domain) => domain.vm === vm);
-      const result: Adopted = known
-        ? { result: 'skipped', ...known }
+      const managedDomain = managed.find((domain) => domain.vm === vm);
+      const result: Adopted = managedDomain
+        ? { result: 'skipped', ...managedDomain }
         : await adoptDomain(client, vm, options);
       results.push(result);
       if (!options.json) process.stdout.write(`${describe(result)}\n`);
@@ -123,8 +123,8 @@ function describe(adopted: Adopted): string {
   const { owner, autostart, spec, warnings } = adopted;
   const state = `${owner === null ? 'shut off' : 'running'}${autostart ? ', with autostart' : ''}`;
   const local = `it cannot fail over until these are declared or proven shared: ${spec.localDisks.join(', ')}`;
-  const remarks = spec.localDisks.length === 0 ? warnings : [local, ...warnings];
-  return [`${vm} is now managed by dwcp (${state})`, ...remarks].join('\n  ');
+  const allWarnings = spec.localDisks.length === 0 ? warnings : [local, ...warnings];
+  return [`${vm} is now managed by dwcp (${state})`, ...allWarnings].join('\n  ');
 }
 
 function usage(): DwcpError {

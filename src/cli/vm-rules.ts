@@ -1,6 +1,6 @@
 /** The parsing and printing of a VM's placement rules. */
 import { NO_RULES, type VmRules, type VmTie } from '../ports/placement.ts';
-import { tieName } from '../protocols/placement/ties.ts';
+import { formatAffinityRule } from '../protocols/placement/affinity.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export interface RuleOptions {
@@ -19,13 +19,15 @@ export interface RuleOptions {
 export function changedRules(before: VmRules, options: RuleOptions): VmRules {
   const rules = options.clear === true ? NO_RULES : before;
   const { require, near, pinned, maxDowntime } = options;
-  const kept = rules.ties.filter(({ type }) => options[type] === undefined);
+  const unchangedAffinities = rules.ties.filter(({ type }) => options[type] === undefined);
   const types = ['apart', 'together', 'spread'] as const;
-  const ties = types.flatMap((type) => (options[type] ?? []).map((text) => tieOf(type, text)));
+  const affinities = types.flatMap((type) =>
+    (options[type] ?? []).map((text) => parseAffinityRule(type, text)),
+  );
   return {
     requires: require === undefined ? rules.requires : Object.fromEntries(require.map(requirement)),
-    near: near === undefined ? rules.near : Object.fromEntries(near.map(nearness)),
-    ties: [...kept, ...ties],
+    near: near === undefined ? rules.near : Object.fromEntries(near.map(parseNearRule)),
+    ties: [...unchangedAffinities, ...affinities],
     isPinned: pinned ?? rules.isPinned,
     maxDowntimeMs: maxDowntime === undefined ? rules.maxDowntimeMs : downtimeMs(maxDowntime),
     priority: options.priority ?? rules.priority,
@@ -33,45 +35,45 @@ export function changedRules(before: VmRules, options: RuleOptions): VmRules {
 }
 
 export function describeRules(rules: VmRules): string {
-  const { requires, near, ties, isPinned, maxDowntimeMs, priority } = rules;
-  const said = [
+  const { requires, near, ties: affinities, isPinned, maxDowntimeMs, priority } = rules;
+  const descriptions = [
     ...Object.entries(requires).map(([label, values]) => `${label} ${values.join(' or ')}`),
     ...Object.entries(near).map(([host, ms]) => `within ${ms} ms of ${host}`),
-    ...ties.map(tieName),
+    ...affinities.map(formatAffinityRule),
     ...(isPinned ? ['pinned'] : []),
     ...(maxDowntimeMs === null ? [] : [`downtime at most ${maxDowntimeMs} ms`]),
     ...(priority === 'normal' ? [] : [priority]),
   ];
-  return said.join(', ') || 'no rules';
+  return descriptions.join(', ') || 'no rules';
 }
 
 function requirement(text: string): readonly [string, readonly string[]] {
   const [label = '', values = ''] = text.split('=', 2);
-  if (label === '' || values === '') throw wrong('--require', text, 'region=de,fr');
+  if (label === '' || values === '') throw invalidOptionError('--require', text, 'region=de,fr');
   return [label, values.split(',')];
 }
 
 function downtimeMs(text: string): number {
-  if (!/^\d+(?:ms)?$/.test(text)) throw wrong('--max-downtime', text, '300');
+  if (!/^\d+(?:ms)?$/.test(text)) throw invalidOptionError('--max-downtime', text, '300');
   return Number.parseInt(text, 10);
 }
 
-function nearness(text: string): readonly [string, number] {
+function parseNearRule(text: string): readonly [string, number] {
   const [host = '', ms = ''] = text.split('=', 2);
   const most = Number.parseFloat(ms);
-  if (host === '' || !(most > 0)) throw wrong('--near', text, 'host-c=5ms');
+  if (host === '' || !(most > 0)) throw invalidOptionError('--near', text, 'host-c=5ms');
   return [host, most];
 }
 
 /** Parses an affinity rule of the form `GROUP[@LABEL][=COUNT]`, such as `web@rack=2`. */
-function tieOf(type: VmTie['type'], text: string): VmTie {
+function parseAffinityRule(type: VmTie['type'], text: string): VmTie {
   const match = /^([\w.-]+)(?:@([\w.-]+))?(?:=(\d+))?$/.exec(text);
-  if (match === null) throw wrong(`--${type}`, text, 'web@rack=2');
+  if (match === null) throw invalidOptionError(`--${type}`, text, 'web@rack=2');
   const [, group = '', zone = 'host', count = type === 'spread' ? '2' : '1'] = match;
   return { type, group, zone, count: Number(count) };
 }
 
-function wrong(option: string, text: string, example: string): DwcpError {
+function invalidOptionError(option: string, text: string, example: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${text}"`, {
     hint: `Write it as in ${option} ${example}.`,
   });

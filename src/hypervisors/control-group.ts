@@ -8,14 +8,14 @@ import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
 
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
 const GROUPS = 'dwcp-guests';
-const LOOK_EVERY_MS = 5;
-const LOOKS_MAX = 1_000;
+const POLL_INTERVAL_MS = 5;
+const POLLS_MAX = 1_000;
 
-let refusal: string | null = null;
+let lastRefusal: string | null = null;
 
 /** Why the most recently started VM could not leave the agent's cgroup; null if that VM is safe. */
 export function sharedGroup(): string | null {
-  return refusal;
+  return lastRefusal;
 }
 
 /**
@@ -26,7 +26,7 @@ export function leaveOurGroup(pid: number, done: () => void): void {
   const finish = (problem: string | null): void => {
     // If the agent is in the root cgroup, a failed move is harmless: no service manager kills that
     // cgroup.
-    refusal = groupOf('self') === '/' ? null : problem;
+    lastRefusal = groupOf('self') === '/' ? null : problem;
     done();
   };
   if (isManagedBySystemd()) enterScope(pid, finish);
@@ -40,15 +40,15 @@ export function leaveOurGroup(pid: number, done: () => void): void {
 function enterScope(pid: number, finish: (problem: string | null) => void): void {
   // The timestamp keeps the name unique if an old scope outlives its process and the PID is reused.
   const unit = `dwcp-guest-${pid}-${Date.now().toString(36)}.scope`;
-  const look = (looks: number): void => {
+  const poll = (polls: number): void => {
     // /proc/PID/cgroup has one line per cgroup hierarchy. Searching all lines covers cgroup v1 too.
     const groups = groupsOf(pid);
     if (groups === null || groups.includes(`/${unit}`)) finish(null);
-    else if (looks === LOOKS_MAX) finish(`systemd did not move the VM into ${unit}`);
-    else setTimeout(look, LOOK_EVERY_MS, looks + 1);
+    else if (polls === POLLS_MAX) finish(`systemd did not move the VM into ${unit}`);
+    else setTimeout(poll, POLL_INTERVAL_MS, polls + 1);
   };
   requestScope(unit, pid, (problem) => {
-    if (problem === null || groupsOf(pid) === null) look(0);
+    if (problem === null || groupsOf(pid) === null) poll(0);
     else finish(problem);
   });
 }
@@ -62,11 +62,11 @@ function enterOwnGroup(pid: number, finish: (problem: string | null) => void): v
     writeFile(join(dirname(group), 'cgroup.subtree_control'), '+memory', () => {
       // The write is asynchronous, because the kernel is slow to move a process.
       writeFile(join(group, 'cgroup.procs'), String(pid), (error) => {
-        finish(error === null || error.code === 'ESRCH' ? null : refused(error));
+        finish(error === null || error.code === 'ESRCH' ? null : describeFailure(error));
       });
     });
   } catch (error) {
-    setImmediate(finish, refused(error as NodeJS.ErrnoException));
+    setImmediate(finish, describeFailure(error as NodeJS.ErrnoException));
   }
 }
 
@@ -118,6 +118,6 @@ function removeEmpty(groups: string): void {
   }
 }
 
-function refused({ code, path }: NodeJS.ErrnoException): string {
+function describeFailure({ code, path }: NodeJS.ErrnoException): string {
   return `${path ?? GROUPS}: ${code}`;
 }

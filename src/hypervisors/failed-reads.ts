@@ -1,18 +1,26 @@
 /** A read that failed says nothing about what is there, so it must not count as "nothing". */
 import { statSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
-import { guestError } from '../util/promised.ts';
+import { toDwcpError } from '../util/promised.ts';
 
-const ABSENT = ['ENOENT', 'ENOTDIR', 'EISDIR', 'ENAMETOOLONG', 'ESRCH', 'ENXIO', 'ENOMEDIUM'];
+const ABSENT_ERRNOS = [
+  'ENOENT',
+  'ENOTDIR',
+  'EISDIR',
+  'ENAMETOOLONG',
+  'ESRCH',
+  'ENXIO',
+  'ENOMEDIUM',
+];
 /** EINVAL comes from a file system without O_DIRECT, and from `readlink` of a plain file. */
-const NOT_POSSIBLE = ['EACCES', 'EPERM', 'EINVAL'];
-const ANSWERS: ReadonlySet<unknown> = new Set([...ABSENT, ...NOT_POSSIBLE]);
+const UNREADABLE_ERRNOS = ['EACCES', 'EPERM', 'EINVAL'];
+const DEFINITE_ERRNOS: ReadonlySet<unknown> = new Set([...ABSENT_ERRNOS, ...UNREADABLE_ERRNOS]);
 
 /** For a `catch`: null if the file is missing or not ours to read. Throws for any other error. */
 export function nullUnlessFailed(cause: unknown, file?: string): null {
   const { code, errno, path } = cause as NodeJS.ErrnoException;
-  if (ANSWERS.has(code)) return null;
-  const error = guestError(cause);
+  if (DEFINITE_ERRNOS.has(code)) return null;
+  const error = toDwcpError(cause);
   if (error.code === 'ERR_DWCP_INTERNAL') throw error;
   const what = `cannot read ${file ?? path ?? 'a file'}: ${errno ? code : error.message}`;
   throw new DwcpError('ERR_DWCP_STORAGE', what, {
@@ -32,6 +40,6 @@ export function readOrNull<T>(read: () => T): T | null {
 }
 
 /** Unlike `existsSync`, it throws if the storage gives no answer. */
-export function isThere(path: string): boolean {
+export function pathExists(path: string): boolean {
   return readOrNull(() => statSync(path)) !== null;
 }

@@ -38,7 +38,7 @@ export function freeMemoryBytes(root: string = '/'): number {
 }
 
 /** What the host may still promise to VMs, excluding huge pages, which cannot be overcommitted. */
-function promisableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): number {
+function committableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): number {
   const extraBytes = Math.floor((memoryOvercommit - 1) * smallPagesTotalBytes(root));
   return Math.max(0, freeMemoryBytes(root) + extraBytes);
 }
@@ -47,16 +47,16 @@ function promisableBytes({ memoryOvercommit = 1, root = '/' }: MemoryHost): numb
 export function capacityBytes(host: MemoryHost = {}): number {
   const { root = '/' } = host;
   const pooled = hugePages(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
-  return promisableBytes(host) + pooled;
+  return committableBytes(host) + pooled;
 }
 
 /** The bytes of a guest's RAM that are not in huge pages. */
 export function smallPagesBytes(ram: readonly RamPart[]): number {
-  return sizeOfAll(ram.filter(({ hugePageBytes }) => hugePageBytes === 0));
+  return totalSizeBytes(ram.filter(({ hugePageBytes }) => hugePageBytes === 0));
 }
 
 /** An `ERR_DWCP_NO_ROOM` error when the RAM does not fit on this host, else null. */
-export function lacksMemory(
+export function memoryShortageError(
   name: string,
   ram: readonly RamPart[],
   host: MemoryHost,
@@ -64,22 +64,24 @@ export function lacksMemory(
   const { memoryOvercommit = 1, root = '/' } = host;
   const pools = new Map(hugePages(root).map(({ pageBytes, freeBytes }) => [pageBytes, freeBytes]));
   for (const pageBytes of new Set(ram.map(({ hugePageBytes }) => hugePageBytes))) {
-    const wantedBytes = sizeOfAll(ram.filter(({ hugePageBytes }) => hugePageBytes === pageBytes));
+    const wantedBytes = totalSizeBytes(
+      ram.filter(({ hugePageBytes }) => hugePageBytes === pageBytes),
+    );
     const pooledBytes = pools.get(pageBytes) ?? 0;
     if (pageBytes === 0 || wantedBytes <= pooledBytes) continue;
-    const wanted = `${formatBytes(wantedBytes)} in huge pages of ${formatBytes(pageBytes)}`;
+    const requestText = `${formatBytes(wantedBytes)} in huge pages of ${formatBytes(pageBytes)}`;
     const pages = Math.ceil((wantedBytes - pooledBytes) / pageBytes);
     const count = `/sys/kernel/mm/hugepages/hugepages-${pageBytes / 1024}kB/nr_hugepages`;
     const hint = `Increase ${count} by ${pages} on the destination, or choose another host.`;
-    return refusal(
+    return noFreeMemoryError(
       name,
-      wanted,
+      requestText,
       `${formatBytes(pooledBytes)} of these are free on the destination`,
       hint,
     );
   }
   const neededBytes = smallPagesBytes(ram);
-  const freeBytes = promisableBytes(host);
+  const freeBytes = committableBytes(host);
   if (neededBytes <= freeBytes) return null;
   const setting =
     memoryOvercommit === 1 ? '' : `, with its memoryOvercommit of ${memoryOvercommit}`;
@@ -89,13 +91,13 @@ export function lacksMemory(
   const pooledBytes = Math.max(0, ...pools.values());
   const isInPool = pooledBytes >= neededBytes;
   const pool = ` Its ${formatBytes(pooledBytes)} of free huge pages can be used only by VMs configured for huge pages.`;
-  return refusal(name, formatBytes(neededBytes), free, isInPool ? hint + pool : hint);
+  return noFreeMemoryError(name, formatBytes(neededBytes), free, isInPool ? hint + pool : hint);
 }
 
-function refusal(name: string, needs: string, free: string, hint: string): DwcpError {
+function noFreeMemoryError(name: string, needs: string, free: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_NO_ROOM', `"${name}" needs ${needs}, and ${free}`, { hint });
 }
 
-function sizeOfAll(ram: readonly RamPart[]): number {
+function totalSizeBytes(ram: readonly RamPart[]): number {
   return ram.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

@@ -9,7 +9,7 @@ import type { QemuBinary, QemuOffer, QemuProbe } from '../ports/vmm/host.ts';
 import { complete } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
-const HELP_WITHIN_MS = 30_000;
+const HELP_TIMEOUT_MS = 30_000;
 /**
  * How long a caller waits for QEMU to list its machine types and CPU features. It must be shorter
  * than the four seconds that the host making a placement plan waits for this host's answer.
@@ -28,10 +28,10 @@ export function hostMachine(): QemuOffer['machine'] {
 /** Probes QEMU's capabilities once, at the first call of `ask`. */
 export function qemuProbe(qemu: QemuBinary): QemuProbe {
   let offer: QemuOffer = { machine: {}, cpuFeatures: {} };
-  let asked: Promise<void> | null = null;
+  let pendingProbe: Promise<void> | null = null;
   const ask = async (): Promise<void> => {
     const [machine, cpuFeatures] = await Promise.all([
-      askMachineTypes(qemu),
+      queryMachineTypes(qemu),
       hostCpuFeatures(qemu),
     ]);
     offer = { machine, cpuFeatures };
@@ -39,17 +39,17 @@ export function qemuProbe(qemu: QemuBinary): QemuProbe {
   return {
     offer: () => offer,
     ask: (done) => {
-      asked ??= ask();
+      pendingProbe ??= ask();
       complete(
-        () => Promise.race([asked, delay(WAIT_MS, null, { ref: false })]).then(() => {}),
+        () => Promise.race([pendingProbe, delay(WAIT_MS, null, { ref: false })]).then(() => {}),
         done,
       );
     },
   };
 }
 
-function askMachineTypes(qemu: QemuBinary): Promise<QemuOffer['machine']> {
-  const options = { env: { ...process.env, ...qemu.env }, timeout: HELP_WITHIN_MS };
+function queryMachineTypes(qemu: QemuBinary): Promise<QemuOffer['machine']> {
+  const options = { env: { ...process.env, ...qemu.env }, timeout: HELP_TIMEOUT_MS };
   return new Promise((resolve) => {
     execFile(qemu.binary, [...qemu.args, '-machine', 'help'], options, (error, stdout) => {
       resolve(error === null ? { machine: machineTypes(stdout) } : {});

@@ -43,14 +43,14 @@ export function smallPagesTotalBytes(root: string): number {
 }
 
 export function hugePages(root: string): readonly HugePages[] {
-  return namesIn(join(root, POOLS)).flatMap((name) => {
+  return listDirectory(join(root, POOLS)).flatMap((name) => {
     const [, kib] = /^hugepages-(\d+)kB$/.exec(name) ?? [];
     if (kib === undefined) return [];
     const count = (key: string): number => Number(textOf(join(root, POOLS, name, key)));
     const pageBytes = Number(kib) * 1024;
-    const left = count('free_hugepages') - count('resv_hugepages');
+    const availablePages = count('free_hugepages') - count('resv_hugepages');
     const onDemand = count('nr_overcommit_hugepages') - count('surplus_hugepages');
-    const pages = left + Math.max(0, onDemand);
+    const pages = availablePages + Math.max(0, onDemand);
     return [{ pageBytes, freeBytes: Math.max(0, pages) * pageBytes }];
   });
 }
@@ -59,24 +59,24 @@ export function hugePages(root: string): readonly HugePages[] {
  * The memory that this host's VMs are entitled to but have not touched yet, excluding huge pages.
  */
 export function untouchedBytes(root: string): number {
-  const pids = namesIn(join(root, 'proc')).map(Number).filter(Number.isInteger);
+  const pids = listDirectory(join(root, 'proc')).map(Number).filter(Number.isInteger);
   const before = knownVms;
   knownVms = new Map();
   return pids.reduce((sum, pid) => {
-    const folder = join(root, 'proc', String(pid));
-    const commandLine = textOf(`${folder}/cmdline`);
-    const known = before.get(folder);
-    const vm = known?.commandLine === commandLine ? known : vmOf(commandLine, pid);
+    const directory = join(root, 'proc', String(pid));
+    const commandLine = textOf(`${directory}/cmdline`);
+    const known = before.get(directory);
+    const vm = known?.commandLine === commandLine ? known : knownVmOf(commandLine, pid);
     if (vm.promisedBytes === 0) return sum;
-    knownVms.set(folder, vm);
+    knownVms.set(directory, vm);
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), filledBytesOf(vm, pid, root));
     return sum + Math.max(0, vm.promisedBytes - touchedBytes);
   }, 0);
 }
 
-function vmOf(commandLine: string, pid: number): KnownVm {
-  const promisedBytes = promised(commandLine.split('\0').slice(0, -1), pid);
+function knownVmOf(commandLine: string, pid: number): KnownVm {
+  const promisedBytes = configuredMemoryBytes(commandLine.split('\0').slice(0, -1), pid);
   return { commandLine, promisedBytes, files: [] };
 }
 
@@ -94,7 +94,7 @@ function filledBytesOf(vm: KnownVm, pid: number, root: string): number {
   return allocatedBytes(vm.files) ?? 0;
 }
 
-function promised([program = '', ...args]: readonly string[], pid: number): number {
+function configuredMemoryBytes([program = '', ...args]: readonly string[], pid: number): number {
   const name = basename(program);
   if (name === MEMORY_GUEST) return Number(args[args.indexOf('--size') + 1]) || 0;
   if (!QEMU.test(name)) return 0;
@@ -111,9 +111,9 @@ function fieldBytes(path: string, field: RegExp): number {
   return Number(field.exec(textOf(path))?.[1] ?? 0) * 1024;
 }
 
-function namesIn(folder: string): readonly string[] {
+function listDirectory(directory: string): readonly string[] {
   try {
-    return readdirSync(folder);
+    return readdirSync(directory);
   } catch {
     return [];
   }

@@ -19,8 +19,8 @@ let failedStats = 0;
 /** A text that changes whenever the record does, and costs far less than reading it. */
 export function versionOf(path: string): string {
   try {
-    const found = statSync(path, { throwIfNoEntry: false });
-    return found ? `${found.ino}:${found.size}:${found.ctimeMs}` : 'absent';
+    const stats = statSync(path, { throwIfNoEntry: false });
+    return stats ? `${stats.ino}:${stats.size}:${stats.ctimeMs}` : 'absent';
   } catch {
     failedStats += 1;
     return `unknown:${failedStats}`;
@@ -40,7 +40,12 @@ export const HOST_RECORDS: RecordFiles = {
   makeDirectory: (path, durability) => {
     const first = mkdirSync(path, { recursive: true, mode: 0o700 });
     if (first === undefined || durability !== 'durable') return;
-    for (let made = path; made.startsWith(first); made = dirname(made)) syncPath(dirname(made));
+    for (
+      let createdDirectory = path;
+      createdDirectory.startsWith(first);
+      createdDirectory = dirname(createdDirectory)
+    )
+      syncPath(dirname(createdDirectory));
   },
   rename: (from, to) => renameSync(from, to),
   remove: (path, durability) => {

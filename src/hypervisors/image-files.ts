@@ -21,7 +21,7 @@ import { nullUnlessFailed, readOrNull } from './failed-reads.ts';
 
 const QCOW2 = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
-const OF_OTHERS = 0o077;
+const GROUP_AND_OTHER_BITS = 0o077;
 const SAMPLES = 64;
 const SAMPLE_BYTES = 65_536;
 
@@ -45,7 +45,7 @@ const NETWORK_FILE_SYSTEMS = {
  */
 export function inspectImage(file: string): FoundImage | null {
   // A target that counts as missing is created and emptied.
-  if (certainIdentityOf(file) === null) return null;
+  if (identityOrThrow(file) === null) return null;
   const { blocks, mtimeMs } = statSync(file);
   const known = {
     isDevice: isDevice(file),
@@ -85,7 +85,7 @@ export function identityOf(path: string): string | null {
 }
 
 /** Like {@link identityOf}, but throws if the storage gives no answer. */
-export function certainIdentityOf(path: string): string | null {
+export function identityOrThrow(path: string): string | null {
   return identify(path, nullUnlessFailed);
 }
 
@@ -110,8 +110,8 @@ export function isOnNetworkStorage(file: string): boolean {
 
 /** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
 export function filesOpenIn(pid: number): readonly string[] | null {
-  const folder = `/proc/${pid}/fd`;
-  return readOrNull(() => readdirSync(folder))?.map((fd) => `${folder}/${fd}`) ?? null;
+  const directory = `/proc/${pid}/fd`;
+  return readOrNull(() => readdirSync(directory))?.map((fd) => `${directory}/${fd}`) ?? null;
 }
 
 /**
@@ -153,9 +153,9 @@ export async function withFile<T>(
 }
 
 /** Gives QEMU's user an image that dwcp created. Any other owner or mode is an operator's choice. */
-export function giveImage(file: string, { uid, gid }: { uid: number; gid: number }): void {
-  const found = lstatSync(file);
-  if (found.isFile() && found.uid === 0 && (found.mode & OF_OTHERS) === 0)
+export function chownImage(file: string, { uid, gid }: { uid: number; gid: number }): void {
+  const stats = lstatSync(file);
+  if (stats.isFile() && stats.uid === 0 && (stats.mode & GROUP_AND_OTHER_BITS) === 0)
     lchownSync(file, uid, gid);
 }
 

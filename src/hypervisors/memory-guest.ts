@@ -21,10 +21,10 @@ import {
   outcomeOf,
   succeeded,
 } from '../util/errors.ts';
-import { accept } from '../util/input/form.ts';
-import { type Range, real, whole } from '../util/input/number.ts';
+import { integerInRange, numberInRange, type Range } from '../util/input/number.ts';
+import { validateInput } from '../util/input/validator.ts';
 import { leaveOurGroup } from './control-group.ts';
-import { lacksMemory, type MemoryHost } from './free-memory.ts';
+import { type MemoryHost, memoryShortageError } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
 import {
   type GuestFile,
@@ -37,7 +37,7 @@ import {
 } from './memory/guest-files.ts';
 import { PAGE_BYTES } from './memory/memory.ts';
 import { openFrozenGuest, openGuest } from './memory/process.ts';
-import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-fence.ts';
+import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-control.ts';
 
 // The path is relative to dist/src/hypervisors.
 const BINARY = fileURLToPath(new URL('../../../native/build/Release/dwcp-guest', import.meta.url));
@@ -82,14 +82,14 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
 }
 
 const SIZE: Range = { min: 2 ** 20, max: Number.MAX_SAFE_INTEGER, multipleOf: PAGE_BYTES };
-const ANY: Range = { min: 0, max: Number.MAX_SAFE_INTEGER };
+const NON_NEGATIVE_RANGE: Range = { min: 0, max: Number.MAX_SAFE_INTEGER };
 
 function checkOptions(options: MemoryGuestOptions): void {
   const { memoryBytes, dirtyBytesPerSec = 0, workingSetBytes = 0, zeroShare = 0 } = options;
-  accept(whole(SIZE), 'memoryBytes', memoryBytes);
-  accept(whole(ANY), 'dirtyBytesPerSec', dirtyBytesPerSec);
-  accept(whole(ANY), 'workingSetBytes', workingSetBytes);
-  accept(real({ min: 0, max: 1 }), 'zeroShare', zeroShare);
+  validateInput(integerInRange(SIZE), 'memoryBytes', memoryBytes);
+  validateInput(integerInRange(NON_NEGATIVE_RANGE), 'dirtyBytesPerSec', dirtyBytesPerSec);
+  validateInput(integerInRange(NON_NEGATIVE_RANGE), 'workingSetBytes', workingSetBytes);
+  validateInput(numberInRange({ min: 0, max: 1 }), 'zeroShare', zeroShare);
 }
 
 export function memoryHypervisor(options: MemoryHost & { readonly dataDir: string }): Hypervisor {
@@ -109,12 +109,17 @@ class MemoryHypervisor implements Hypervisor {
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {
     const answer: Completion<Guest> = (outcome) => {
       if (outcome.ok) return done(outcome);
-      done(isAlive(reference) ? failed(silent(reference, outcome.error)) : succeeded(null));
+      done(
+        isAlive(reference)
+          ? failed(unresponsiveGuestError(reference, outcome.error))
+          : succeeded(null),
+      );
     };
     if (!isAlive(reference)) return void setImmediate(done, succeeded(null));
     // The kernel accepts connections for a frozen process, but the process never answers.
-    const known = readGuestFile(reference.socketPath)?.process ?? null;
-    if (known !== null && allThreadsStopped(reference)) openFrozenGuest(reference, known, answer);
+    const recordedProcess = readGuestFile(reference.socketPath)?.process ?? null;
+    if (recordedProcess !== null && allThreadsStopped(reference))
+      openFrozenGuest(reference, recordedProcess, answer);
     else openGuest(reference, () => false, answer);
   }
 
@@ -145,25 +150,26 @@ class MemoryHypervisor implements Hypervisor {
 
   protect({ socketPath }: GuestReference): void {
     const file = readGuestFile(socketPath);
-    if (file !== null && !file.isProtected) note(socketPath, { ...file, isProtected: true });
+    if (file !== null && !file.isProtected) recordGuest(socketPath, { ...file, isProtected: true });
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
     // Compare file names only, because a previous agent may have used another path to the
     // directory.
-    const kept = new Set([...keep].map((path) => basename(path)));
+    const namesToKeep = new Set([...keep].map((path) => basename(path)));
     const all = outcomeOf(() => [
       ...listGuestFiles(this.#dataDir),
       ...listUnfiledGuests(this.#dataDir),
     ]);
     if (!all.ok) return void setImmediate(done, all);
     const orphans = all.value.filter(
-      (guest) => !kept.has(basename(guest.socketPath)) && !(guest.isProtected && isAlive(guest)),
+      (guest) =>
+        !namesToKeep.has(basename(guest.socketPath)) && !(guest.isProtected && isAlive(guest)),
     );
-    let left = orphans.length;
+    let pendingCount = orphans.length;
     const removed: string[] = [];
     const finish = (): void => done(succeeded(removed));
-    if (left === 0) {
+    if (pendingCount === 0) {
       setImmediate(finish);
       return;
     }
@@ -174,14 +180,14 @@ class MemoryHypervisor implements Hypervisor {
           removed.push(orphan.socketPath);
           removeGuestFiles(orphan.socketPath);
         }
-        left -= 1;
-        if (left === 0) finish();
+        pendingCount -= 1;
+        if (pendingCount === 0) finish();
       });
     }
   }
 }
 
-function silent(reference: GuestReference, cause: DwcpError): DwcpError {
+function unresponsiveGuestError(reference: GuestReference, cause: DwcpError): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `the process of "${reference.name}" (pid ${reference.pid}) is alive but does not answer: ${cause.message}`,
@@ -204,7 +210,7 @@ function preflight(description: GuestDescription, host: MemoryHost): DwcpError |
     const message = `the destination cannot run "${description.name}": the VM needs CPU architecture ${architecture}, and the destination is ${process.arch}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
   }
-  return lacksMemory(
+  return memoryShortageError(
     description.name,
     [{ sizeBytes: description.memoryBytes, hugePageBytes: 0 }],
     host,
@@ -225,7 +231,7 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
     log = openSync(join(directory, 'guests.log'), 'a', 0o600);
   } catch (cause) {
-    setImmediate(() => done(failed(unusable(directory, cause))));
+    setImmediate(() => done(failed(unwritablePathError(directory, cause))));
     return;
   }
   const socketPath = join(directory, `${randomBytes(6).toString('hex')}.sock`);
@@ -246,11 +252,11 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
   });
   const { name } = options;
   const { pid } = child;
-  const found = outcomeOf(() => (pid === undefined ? null : identifyProcess(pid)));
+  const identityOutcome = outcomeOf(() => (pid === undefined ? null : identifyProcess(pid)));
   const recorded =
-    found.ok && found.value !== null
-      ? note(socketPath, { name, ...found.value, process: null })
-      : found;
+    identityOutcome.ok && identityOutcome.value !== null
+      ? recordGuest(socketPath, { name, ...identityOutcome.value, process: null })
+      : identityOutcome;
   if (!recorded.ok) {
     child.kill('SIGKILL');
     setImmediate(() => done(recorded));
@@ -266,9 +272,9 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
           return done(outcome);
         }
         const { reference, process } = outcome.value;
-        const noted = note(socketPath, { ...reference, process });
-        if (noted.ok) return done(outcome);
-        outcome.value.kill(() => done(noted));
+        const recorded = recordGuest(socketPath, { ...reference, process });
+        if (recorded.ok) return done(outcome);
+        outcome.value.kill(() => done(recorded));
       },
     );
   if (pid === undefined) open();
@@ -279,15 +285,15 @@ function launch(options: LaunchOptions, done: Completion<MemoryGuest>): void {
  * Records the guest on disk. If that fails the guest is not started, because no later agent could
  * find it.
  */
-function note(socketPath: string, file: GuestFile): Outcome<void> {
+function recordGuest(socketPath: string, file: GuestFile): Outcome<void> {
   try {
     return succeeded(writeGuestFile(socketPath, file));
   } catch (cause) {
-    return failed(unusable(socketPath, cause));
+    return failed(unwritablePathError(socketPath, cause));
   }
 }
 
-function unusable(path: string, cause: unknown): DwcpError {
+function unwritablePathError(path: string, cause: unknown): DwcpError {
   const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
   return new DwcpError('ERR_DWCP_STORAGE', `cannot write ${path}: ${errno}`, {
     hint: 'Free some space in the data directory, and make sure that this user may write there.',

@@ -18,7 +18,7 @@ import { readPools } from './libvirt-pools.ts';
 import { UsedMounts } from './used-mounts.ts';
 import { descriptorLinks } from './vmm/find-process.ts';
 
-const AUTOMOUNT_WITHIN_MS = 5_000;
+const AUTOMOUNT_TIMEOUT_MS = 5_000;
 /** The kernel's limit. */
 const LINKS_MAX = 40;
 
@@ -29,20 +29,20 @@ export async function requireMounts(
   used: UsedMounts,
   host: HostFiles = HOST_FILES,
 ): Promise<void> {
-  const down = await downMounts(expectedMounts(used, host), host);
+  const down = await findMissingMounts(expectedMounts(used, host), host);
   if (down.size === 0) return;
-  for (const path of new Set(pathsIn(settings, host))) {
-    const point = await follow(
+  for (const path of new Set(findAbsolutePaths(settings, host))) {
+    const point = await resolvePathUntil(
       path,
-      async (place) => down.has(place) && !(await comesUp(place, host)),
+      async (place) => down.has(place) && !(await triggerAutomount(place, host)),
     );
     if (down.has(point) && !isUp(mountedTypes(host).get(point)))
-      throw notMounted(vm, path, point, down.get(point) ?? '');
+      throw notMountedError(vm, path, point, down.get(point) ?? '');
   }
 }
 
 /** Adds that check for VMs that migrate here, and remembers the mounts of every managed VM. */
-export function requiringMounts(hypervisor: Hypervisor, dataDir: string): Hypervisor {
+export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hypervisor {
   const used = new UsedMounts(dataDir);
   const disksDirectory = resolve(dataDir, 'disks');
   const check = ({ name, launch, disks = [] }: GuestDescription, done: Completion<void>): void =>
@@ -69,9 +69,9 @@ export function requiringMounts(hypervisor: Hypervisor, dataDir: string): Hyperv
 }
 
 /** Each mount point that should be up, with what to do if it is not. */
-type Remedies = ReadonlyMap<string, string>;
+type MountRemedies = ReadonlyMap<string, string>;
 
-function expectedMounts(used: UsedMounts, host: HostFiles): Remedies {
+function expectedMounts(used: UsedMounts, host: HostFiles): MountRemedies {
   const remedies = new Map<string, string>();
   for (const point of used.list()) {
     remedies.set(
@@ -93,13 +93,13 @@ function expectedMounts(used: UsedMounts, host: HostFiles): Remedies {
 }
 
 /** The kernel lists a mount point by its real path, which a configuration need not use. */
-async function downMounts(expected: Remedies, host: HostFiles): Promise<Remedies> {
+async function findMissingMounts(expected: MountRemedies, host: HostFiles): Promise<MountRemedies> {
   const types = mountedTypes(host);
   const isAutomount = async (place: string): Promise<boolean> => types.get(place) === 'autofs';
   const down = new Map<string, string>();
   for (const [point, remedy] of expected) {
     if (isUp(types.get(point))) continue;
-    const real = await follow(point, isAutomount);
+    const real = await resolvePathUntil(point, isAutomount);
     // What is mounted below an automount, as in /net, comes up on its use or not at all.
     if (!isUp(types.get(real)) && !resolve(point).startsWith(`${real}/`)) down.set(real, remedy);
   }
@@ -111,16 +111,19 @@ function isUp(type: string | undefined): boolean {
 }
 
 /** Triggers an automount. A child process does it, because the access blocks while storage is away. */
-async function comesUp(point: string, host: HostFiles): Promise<boolean> {
+async function triggerAutomount(point: string, host: HostFiles): Promise<boolean> {
   if (mountedTypes(host).get(point) === 'autofs') {
-    const limit = { timeout: AUTOMOUNT_WITHIN_MS, killSignal: 'SIGKILL' } as const;
+    const limit = { timeout: AUTOMOUNT_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
     await new Promise((ended) => execFile('stat', [`${point}/.`], limit, ended));
   }
   return isUp(mountedTypes(host).get(point));
 }
 
 /** Resolves a path that need not exist, but only as far as the first place where it `stops`. */
-async function follow(path: string, stops: (place: string) => Promise<boolean>): Promise<string> {
+async function resolvePathUntil(
+  path: string,
+  stops: (place: string) => Promise<boolean>,
+): Promise<string> {
   const rest = path.split('/');
   let place = '/';
   for (let links = 0; rest.length > 0 && links < LINKS_MAX; ) {
@@ -136,14 +139,14 @@ async function follow(path: string, stops: (place: string) => Promise<boolean>):
 }
 
 /** Every absolute path in QEMU's arguments or a domain's XML, whichever option names it. */
-function pathsIn(value: unknown, host: HostFiles): readonly string[] {
+function findAbsolutePaths(value: unknown, host: HostFiles): readonly string[] {
   if (typeof value === 'object' && value !== null) {
-    return Object.values(value).flatMap((each) => pathsIn(each, host));
+    return Object.values(value).flatMap((each) => findAbsolutePaths(each, host));
   }
   if (typeof value !== 'string') return [];
   if (value.startsWith('<domain')) return pathsInXml(parseXml(value), host);
-  const found = value.match(/(?<=^|[="]|\bfile:)\/(?:[^,"]|,,)*/g) ?? [];
-  return found.map((path) => path.replaceAll(',,', ','));
+  const pathMatches = value.match(/(?<=^|[="]|\bfile:)\/(?:[^,"]|,,)*/g) ?? [];
+  return pathMatches.map((path) => path.replaceAll(',,', ','));
 }
 
 function pathsInXml(
@@ -158,7 +161,7 @@ function pathsInXml(
   ];
 }
 
-function notMounted(vm: string, path: string, point: string, hint: string): DwcpError {
+function notMountedError(vm: string, path: string, point: string, hint: string): DwcpError {
   const what = `"${vm}" needs ${path}, but ${point} is not mounted`;
   return new DwcpError('ERR_DWCP_NOT_MOUNTED', what, { hint });
 }

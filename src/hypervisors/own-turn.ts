@@ -6,7 +6,7 @@
 const waiting: (() => void)[] = [];
 
 /** Resolves for one caller in each turn, in the order of the calls. */
-export function ownTurn(): Promise<void> {
+export function awaitOwnLoopTurn(): Promise<void> {
   return new Promise((resolve) => {
     if (waiting.push(resolve) === 1) setImmediate(next);
   });

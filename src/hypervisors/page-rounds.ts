@@ -27,7 +27,7 @@ const SLICES_QUEUED = 2;
 /** A scan this long matters to the downtime, so a single measurement of it is not trusted. */
 const LONG_SCAN_US = 20_000;
 
-export interface WrittenMemory {
+export interface TrackedMemory {
   readonly guestName: string;
   readonly host: PageHost;
   readonly region: Region;
@@ -66,7 +66,7 @@ export class PageRounds {
   readonly holdKey: Uint8Array;
   readonly #digestKey: DigestKey;
   readonly #host: PageHost;
-  readonly #memory: WrittenMemory;
+  readonly #memory: TrackedMemory;
   readonly #dirty: PageSet;
   readonly #sender: PageSender;
   readonly #onFailure: (error: DwcpError) => void;
@@ -79,7 +79,7 @@ export class PageRounds {
   #isClosed = false;
 
   /** Takes ownership of the region and the tracker, and closes them even if it throws. */
-  constructor(memory: WrittenMemory, options: PageRoundsOptions) {
+  constructor(memory: TrackedMemory, options: PageRoundsOptions) {
     const { link, transferId, epoch, digestKey, profile, onFailure } = options;
     const { host, region } = memory;
     this.holdKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
@@ -91,7 +91,7 @@ export class PageRounds {
     try {
       this.#sender = link.sendPages(
         { transferId, epoch, digestKey, profile, region, isZeroCopy: true },
-        (event) => this.#sent(event),
+        (event) => this.#onSendEvent(event),
       );
     } catch (error) {
       memory.tracker.close();
@@ -120,7 +120,7 @@ export class PageRounds {
     if (this.#isScanned || this.#isClosed) return compare();
     this.#scan('running', (scanned) => {
       if (!scanned.ok) return done(scanned);
-      this.#settled((settled) => (settled.ok ? compare() : done(settled)));
+      this.#awaitSettled((settled) => (settled.ok ? compare() : done(settled)));
     });
   }
 
@@ -211,7 +211,7 @@ export class PageRounds {
       host,
       pageCount: this.#dirty.pageCount,
       trackNextSlice: (into, done) =>
-        trackNextSlice(into, isPeerEmpty ? 'skip' : 'read', this.#unlessClosed(done)),
+        trackNextSlice(into, isPeerEmpty ? 'skip' : 'read', this.#failIfClosed(done)),
     });
     return this.#slices;
   }
@@ -227,14 +227,14 @@ export class PageRounds {
   }
 
   #sendWhenSettled(round: Round, pages: PageSet): void {
-    this.#settled((settled) => {
+    this.#awaitSettled((settled) => {
       if (!settled.ok) return this.#failRound(round, settled.error);
       if (this.#isClosed) return this.#failRound(round, this.aborted());
       if (this.#round === round) this.#send(round, pages);
     });
   }
 
-  #settled(done: Completion<void>): void {
+  #awaitSettled(done: Completion<void>): void {
     if (this.#memory.settle === undefined) done(succeeded(undefined));
     else this.#memory.settle(done);
   }
@@ -245,8 +245,8 @@ export class PageRounds {
     pages.clear();
   }
 
-  #sent(event: SendEvent): void {
-    if (event.type === 'failed') return this.#failed(event.error);
+  #onSendEvent(event: SendEvent): void {
+    if (event.type === 'failed') return this.#handleFailure(event.error);
     const round = this.#round;
     if (round === null) return;
     round.openBatches -= 1;
@@ -293,14 +293,14 @@ export class PageRounds {
       if (!outcome.ok) this.#failure = outcome.error;
       done(outcome);
     };
-    this.#memory.tracker.scan(this.#dirty, vm, this.#unlessClosed(scanned));
+    this.#memory.tracker.scan(this.#dirty, vm, this.#failIfClosed(scanned));
   }
 
-  #unlessClosed<T>(done: Completion<T>): Completion<T> {
+  #failIfClosed<T>(done: Completion<T>): Completion<T> {
     return (outcome) => done(this.#isClosed ? failed(this.aborted()) : outcome);
   }
 
-  #failed(error: DwcpError): void {
+  #handleFailure(error: DwcpError): void {
     if (this.#round !== null) return this.#failRound(this.#round, error);
     if (!this.#isClosed) this.#onFailure(error);
   }

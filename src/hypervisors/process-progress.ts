@@ -2,25 +2,25 @@
 import { readFileSync } from 'node:fs';
 import { type OnProgress, PROGRESS_MS_MAX } from '../ports/vmm/progress.ts';
 
-interface Work {
+interface ResourceUsage {
   readonly cpuTicks: number;
   readonly residentPages: number;
 }
 
-export type Overdue = 'stalled' | 'tooLong';
+export type OverdueReason = 'stalled' | 'tooLong';
 
 export interface ProgressWatch {
   /** Null while the process does not exist. */
   readonly pid: () => number | null;
   readonly onProgress?: OnProgress | undefined;
   /** The watch ends with a call of `onOverdue` after `stallMs` without progress, or at the upper bound. */
-  readonly limit?: { readonly stallMs: number; readonly onOverdue: (why: Overdue) => void };
+  readonly limit?: { readonly stallMs: number; readonly onOverdue: (why: OverdueReason) => void };
 }
 
-const LOOK_EVERY_MS = 5_000;
+const POLL_INTERVAL_MS = 5_000;
 /** 0.2 s and 1 MiB. A process that only wakes for its timers stays below both. */
-const ADVANCE: Work = { cpuTicks: 20, residentPages: 256 };
-const NO_WORK: Work = { cpuTicks: 0, residentPages: 0 };
+const PROGRESS_THRESHOLD: ResourceUsage = { cpuTicks: 20, residentPages: 256 };
+const NO_USAGE: ResourceUsage = { cpuTicks: 0, residentPages: 0 };
 
 /**
  * Returns the function that ends the watch. It counts looks instead of reading the clock, so that
@@ -28,38 +28,38 @@ const NO_WORK: Work = { cpuTicks: 0, residentPages: 0 };
  */
 export function watchProgress(
   watch: ProgressWatch,
-  workOf: typeof readWork = readWork,
+  usageOf: typeof readResourceUsage = readResourceUsage,
 ): () => void {
   const { onProgress, limit } = watch;
-  let last = workOf(watch.pid()) ?? NO_WORK;
+  let last = usageOf(watch.pid()) ?? NO_USAGE;
   let [totalMs, idleMs] = [0, 0];
   const timer = setInterval(() => {
-    totalMs += LOOK_EVERY_MS;
-    idleMs += LOOK_EVERY_MS;
+    totalMs += POLL_INTERVAL_MS;
+    idleMs += POLL_INTERVAL_MS;
     const pid = watch.pid();
-    const work = workOf(pid);
-    if (pid !== null && work !== null && differs(last, work)) {
-      [last, idleMs] = [work, 0];
+    const usage = usageOf(pid);
+    if (pid !== null && usage !== null && hasProgressed(last, usage)) {
+      [last, idleMs] = [usage, 0];
       onProgress?.({ pid });
     }
     const isStalled = limit !== undefined && idleMs >= limit.stallMs;
     if (!isStalled && totalMs < PROGRESS_MS_MAX) return;
     clearInterval(timer);
     limit?.onOverdue(isStalled ? 'stalled' : 'tooLong');
-  }, LOOK_EVERY_MS);
+  }, POLL_INTERVAL_MS);
   return () => clearInterval(timer);
 }
 
 /** Memory grows during a start, and shrinks during an exit. */
-function differs(before: Work, now: Work): boolean {
+function hasProgressed(before: ResourceUsage, now: ResourceUsage): boolean {
   return (
-    Math.abs(now.cpuTicks - before.cpuTicks) >= ADVANCE.cpuTicks ||
-    Math.abs(now.residentPages - before.residentPages) >= ADVANCE.residentPages
+    Math.abs(now.cpuTicks - before.cpuTicks) >= PROGRESS_THRESHOLD.cpuTicks ||
+    Math.abs(now.residentPages - before.residentPages) >= PROGRESS_THRESHOLD.residentPages
   );
 }
 
 /** Fields 14, 15 and 24 of `stat`, which cover all threads. */
-function readWork(pid: number | null): Work | null {
+function readResourceUsage(pid: number | null): ResourceUsage | null {
   if (pid === null) return null;
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');

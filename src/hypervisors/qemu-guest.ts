@@ -6,39 +6,39 @@ import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import { DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
 import { systemClock } from '../system/clock.ts';
 import { DwcpError } from '../util/errors.ts';
-import { accept, listOf } from '../util/input/form.ts';
 import { argument, path } from '../util/input/name.ts';
+import { listOf, validateInput } from '../util/input/validator.ts';
 import { complete } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
 import type { MemoryHost } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
-import { identifyProcess } from './process-fence.ts';
+import { identifyProcess } from './process-control.ts';
 import { withConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
-import { confinementIn, withoutConfinement } from './qemu/confinement/confinement.ts';
+import { resolveConfinement, withoutConfinement } from './qemu/confinement/confinement.ts';
 import { withConsoles } from './qemu/consoles/placement.ts';
 import { OwnRam } from './qemu/direct/own-ram.ts';
 import { checkOwners } from './qemu/disks/confined-images.ts';
 import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
 import { QemuHypervisor } from './qemu/driver/hypervisor.ts';
-import { continued } from './qemu/host-files/created-files.ts';
+import { withAppendingOutputs } from './qemu/host-files/created-files.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
 import { readMonitors } from './qemu/monitors.ts';
-import { Chores } from './qemu/network/chores.ts';
 import { definedTaps } from './qemu/network/defined-taps.ts';
-import { type Inheritance, VmNetworks } from './qemu/network/vm-networks.ts';
+import { PendingCommands } from './qemu/network/pending-commands.ts';
+import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
 import { QemuRecords } from './qemu/run-directory.ts';
 import { checkArrivingFiles, checkDefinedFiles } from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
-import { launchWithNeeds, type NeedyStart } from './qemu/startup/host-needs.ts';
+import { launchWithNeeds, type StartWithNeeds } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
-import { killAll, type Managed, manage } from './qemu/startup/managed.ts';
-import { filesToArrive } from './qemu/startup/needed-files.ts';
+import { killAll, type ManageOptions, manageQemu } from './qemu/startup/managed.ts';
+import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
-import { HASH_WITHIN_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
+import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
 import { realDiskHost } from './vmm/disks/images/host.ts';
-import { commandLine, folderOf, socketOwner } from './vmm/find-process.ts';
+import { commandLine, socketOwner, workingDirectoryOf } from './vmm/find-process.ts';
 import { requireNeeds } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
 import { withExplicitHugePages } from './vmm/ram-arguments.ts';
@@ -86,10 +86,14 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
     const declared = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
       if ('qmpPath' in options) {
-        const found = running(dataDir, options.qmpPath);
+        const found = inspectRunningQemu(dataDir, options.qmpPath);
         await awaitStarted(found.process);
         refuseStaleProcess(dataDir, name, found.process.pid);
-        const { guest } = await manage({ ...declared, ...found, qemu: host.qemu ?? DEFAULT_QEMU });
+        const { guest } = await manageQemu({
+          ...declared,
+          ...found,
+          qemu: host.qemu ?? DEFAULT_QEMU,
+        });
         forgetRecords(dataDir, options.qmpPath, runDirectory);
         return guest;
       }
@@ -100,17 +104,17 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       refuseStaleArguments(dataDir, name, args);
       const ram = new OwnRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
-      const launch = ({ args, descriptors }: Inheritance): Promise<RunningQemu> =>
+      const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
         withConsoles({ vm: name, args }, async (placed) => {
           const start = { vm: name, qemu, args: placed, runDirectory, descriptors, onProgress };
           const account = async () =>
-            admitAccount(name, await confinementIn(name, args), isForeign ? qemu.allow : {});
+            admitAccount(name, await resolveConfinement(name, args), isForeign ? qemu.allow : {});
           const withTpm = await withBootTpm({ ...start, account }, mayCreateTpm);
-          return launchOwn({ ...start, args: withTpm }, sharedDisks, isForeign);
+          return launchManagedQemu({ ...start, args: withTpm }, sharedDisks, isForeign);
         });
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
-      const { guest } = await manage({ ...declared, args, monitors, qemu, ...started });
+      const { guest } = await manageQemu({ ...declared, args, monitors, qemu, ...started });
       refuseStaleProcess(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {
@@ -132,20 +136,23 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   return { ...handle, declareAgain, adoptsProcess: true };
 }
 
-async function launchOwn(
-  start: Pick<NeedyStart, 'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'>,
+async function launchManagedQemu(
+  start: Pick<
+    StartWithNeeds,
+    'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'
+  >,
   images: readonly string[],
   isForeign: boolean,
 ): Promise<RunningQemu> {
   const { vm, qemu, args, runDirectory, descriptors, onProgress } = start;
   if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors, onProgress);
-  const confinement = await confinementIn(vm, args);
+  const confinement = await resolveConfinement(vm, args);
   if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
   return launchWithNeeds({
     ...start,
-    args: continued(withoutConfinement(args), ''),
+    args: withAppendingOutputs(withoutConfinement(args), ''),
     confinement,
-    folder: '',
+    workingDirectory: '',
     images,
     mayPostcopy: false,
     permissions: {},
@@ -161,9 +168,9 @@ function forgetRecords(dataDir: string, qmpPath: string, except: string): void {
 }
 
 function checkOptions(options: QemuGuestOptions): void {
-  if ('qmpPath' in options) accept(path, 'qmpPath', options.qmpPath);
-  else accept(listOf(argument), 'args', options.args);
-  accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+  if ('qmpPath' in options) validateInput(path, 'qmpPath', options.qmpPath);
+  else validateInput(listOf(argument), 'args', options.args);
+  validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
   if ('args' in options) checkTpmBoot(options.name, options.args, options.mayCreateTpm ?? false);
 }
 
@@ -173,7 +180,7 @@ export function qemuHypervisor(
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DIRECT_UNDER_KVM } = options;
   const { network, memoryOvercommit } = options;
   const host = { dataDir, qemu, directUnderKvm, network, memoryOvercommit };
-  void Chores.of(dataDir).recover((message) => options.logger?.warn(message));
+  void PendingCommands.of(dataDir).recover((message) => options.logger?.warn(message));
   const reserved = new Set<Target>();
   return new QemuHypervisor({
     launcher: new RealLauncher(host),
@@ -183,18 +190,18 @@ export function qemuHypervisor(
     compareFiles: (description, done) =>
       complete(async () => {
         checkArrivingFiles(host, description);
-        await requireNeeds(filesToArrive(description), 'migration');
-        return requireSameFiles(description, HASH_WITHIN_MS.migration);
+        await requireNeeds(filesNeededOnArrival(description), 'migration');
+        return requireSameFiles(description, HASH_TIMEOUT_MS.migration);
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>
       complete(() => checkDestination(host, description, mayPostcopy, [...reserved]), done),
   });
 }
 
-function running(
+function inspectRunningQemu(
   dataDir: string,
   qmpPath: string,
-): Pick<Managed, 'qmpPath' | 'process' | 'args' | 'monitors'> {
+): Pick<ManageOptions, 'qmpPath' | 'process' | 'args' | 'monitors'> {
   const pid = socketOwner(qmpPath);
   if (pid !== null) refuseLibvirtQemu(commandLine(pid));
   const process = pid === null ? null : identifyProcess(pid);
@@ -208,11 +215,11 @@ function running(
     const { args, monitors = [] } = released.record;
     return { qmpPath, process, args, monitors };
   }
-  const typed = commandLine(pid).slice(1);
+  const commandLineArgs = commandLine(pid).slice(1);
   // A VM whose configuration file is gone can still be managed. Only its migration is refused.
-  const inlined = attempt(() => withConfigFiles(typed, folderOf(pid)));
-  const argv = inlined.ok ? inlined.value : typed;
-  const monitors = readMonitors(readCommandLine(argv), folderOf(pid), qmpPath);
+  const inlined = attempt(() => withConfigFiles(commandLineArgs, workingDirectoryOf(pid)));
+  const argv = inlined.ok ? inlined.value : commandLineArgs;
+  const monitors = readMonitors(readCommandLine(argv), workingDirectoryOf(pid), qmpPath);
   const args = portableArguments(withExplicitHugePages(argv, pid), null);
   return { qmpPath, process, args, monitors };
 }

@@ -24,7 +24,7 @@ export function readRecordFile<T>(
     if (cause instanceof AssertionError) throw cause;
     return isMissing(cause)
       ? { type: 'absent' }
-      : { type: 'unreadable', error: unreadable(path, cause) };
+      : { type: 'unreadable', error: unreadableRecordError(path, cause) };
   }
 }
 
@@ -39,7 +39,7 @@ export function listRecordFiles(files: RecordFiles, directory: string): readonly
     return files.list(directory);
   } catch (cause) {
     if (isMissing(cause)) return [];
-    throw unreadable(directory, cause);
+    throw unreadableRecordError(directory, cause);
   }
 }
 
@@ -48,7 +48,7 @@ function isMissing(cause: unknown): boolean {
   return code === 'ENOENT' || code === 'ENOTDIR';
 }
 
-function unreadable(path: string, cause: unknown): DwcpError {
+function unreadableRecordError(path: string, cause: unknown): DwcpError {
   const errno = (cause as NodeJS.ErrnoException).code;
   return new DwcpError('ERR_DWCP_STORAGE', `cannot read ${path}: ${errno ?? 'it is damaged'}`, {
     hint: 'See "A damaged record" in docs/how-to/recovery.md.',

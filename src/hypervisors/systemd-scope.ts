@@ -9,7 +9,7 @@ import { existsSync } from 'node:fs';
 export const VMS_UNIT = 'dwcp-vms.service';
 
 const SLICE = 'machine.slice';
-const CALL_WITHIN_MS = 5_000;
+const CALL_TIMEOUT_MS = 5_000;
 const MANAGER = [
   'org.freedesktop.systemd1',
   '/org/freedesktop/systemd1',
@@ -41,7 +41,7 @@ export function requestScope(
     ...['call', ...MANAGER, 'StartTransientUnit', 'ssa(sv)a(sa(sv))', unit, 'fail'],
     ...[String(properties.length), ...properties.flat(), '0'],
   ];
-  execFile('busctl', args, { timeout: CALL_WITHIN_MS }, (error, _output, errors) => {
+  execFile('busctl', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, errors) => {
     if (error === null) return done(null);
     const why = error.killed ? 'no answer' : errors.trim() || `busctl: ${error.code}`;
     done(`systemd did not create a scope: ${why}`);
@@ -52,7 +52,10 @@ export function requestScope(
  * Makes the host's shutdown spare `unit` until the VMs are shut down. A running unit cannot get a
  * new order, so an empty unit goes between the two, and ends with `unit`.
  */
-export function outlastVms(unit: string, done: (refusal: string | null) => void): void {
+export function orderUnitToStopAfterVms(
+  unit: string,
+  done: (refusal: string | null) => void,
+): void {
   const properties = [`After=${unit}`, `StopPropagatedFrom=${unit}`, `Before=${VMS_UNIT}`];
   const args = [
     `--unit=dwcp-adopted-${unit.replace('@', '-')}.service`,
@@ -60,7 +63,7 @@ export function outlastVms(unit: string, done: (refusal: string | null) => void)
     ...properties.map((property) => `--property=${property}`),
     ...['--no-block', '--collect', '--remain-after-exit', 'true'],
   ];
-  execFile('systemd-run', args, { timeout: CALL_WITHIN_MS }, (error, _output, errors) => {
+  execFile('systemd-run', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, errors) => {
     done(error === null || errors.includes('already') ? null : errors.trim() || error.message);
   });
 }

@@ -9,7 +9,7 @@ const PROGRAM = fileURLToPath(
   new URL('../../../native/build/Release/dwcp-throttle', import.meta.url),
 );
 
-interface Running {
+interface ThrottleProcess {
   readonly child: ChildProcessWithoutNullStreams;
   readonly started: Promise<void>;
 }
@@ -17,7 +17,7 @@ interface Running {
 export class ThreadThrottle {
   readonly #pid: number;
   readonly #leaseMs: number;
-  #running: Running | null = null;
+  #throttleProcess: ThrottleProcess | null = null;
 
   constructor(pid: number, leaseMs: number = THROTTLE_LEASE_MS) {
     this.#pid = pid;
@@ -27,35 +27,35 @@ export class ThreadThrottle {
   /** Starts the program if it does not run, also after somebody has killed it. */
   set({ threads, percent }: Throttle, done: Completion<void>): void {
     complete(async () => {
-      this.#running ??= this.#start(threads);
-      this.#running.child.stdin.write(Uint8Array.of(percent));
-      await this.#running.started;
+      this.#throttleProcess ??= this.#start(threads);
+      this.#throttleProcess.child.stdin.write(Uint8Array.of(percent));
+      await this.#throttleProcess.started;
     }, done);
   }
 
   lift(): void {
-    this.#running?.child.kill('SIGKILL');
-    this.#running = null;
+    this.#throttleProcess?.child.kill('SIGKILL');
+    this.#throttleProcess = null;
   }
 
-  #start(threads: readonly number[]): Running {
+  #start(threads: readonly number[]): ThrottleProcess {
     const args = [this.#leaseMs, this.#pid, ...threads].map(String);
     // In the agent's session, Ctrl-Z could stop the program while it holds the threads.
     const child = spawn(PROGRAM, args, { detached: true, env: {} });
     const started = new Promise<void>((resolve, reject) => {
-      let said = '';
+      let output = '';
       const ended = (why: string): void => {
-        if (this.#running?.child === child) this.#running = null;
+        if (this.#throttleProcess?.child === child) this.#throttleProcess = null;
         const hint = 'End any debugger or strace on QEMU, and run: dwcp doctor';
         reject(new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot throttle the VM: ${why}`, { hint }));
       };
       child.once('error', ({ message }) => ended(message));
-      child.once('close', () => ended(said.trim() || 'dwcp-throttle ended'));
+      child.once('close', () => ended(output.trim() || 'dwcp-throttle ended'));
       // A write fails only if the program has ended, which `close` reports.
       child.stdin.on('error', () => {});
       child.stdout.once('data', () => resolve());
       child.stderr.on('data', (text: Buffer) => {
-        said += text;
+        output += text;
       });
     });
     return { child, started };

@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { DwcpError } from '../util/errors.ts';
 import { loadAuthority } from './files.ts';
 
-const WITHIN_MS = 10_000;
+const LOCK_TIMEOUT_MS = 10_000;
 const TRY_EVERY_MS = 20;
 
 /** The lock is an abstract Unix socket, which the kernel drops with its process. */
@@ -14,7 +14,7 @@ export async function withAuthorityLock<T>(directory: string, work: () => Promis
   // This explains a missing or unreadable CA better than `stat` would.
   loadAuthority(directory);
   const { dev, ino } = statSync(directory, { bigint: true });
-  const untilMs = performance.now() + WITHIN_MS;
+  const untilMs = performance.now() + LOCK_TIMEOUT_MS;
   while (performance.now() < untilMs) {
     const lock = createServer((socket) => socket.destroy()).listen(`\0dwcp-ca-${dev}-${ino}`);
     const isLocked = await once(lock, 'listening').then(Boolean, () => false);

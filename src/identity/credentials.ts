@@ -10,7 +10,7 @@ import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { type IdentityFiles, loadNode } from './files.ts';
 import type { RevocationList } from './revocation-list.ts';
-import { NOBODY, type Revoked, readRevoked } from './revoked.ts';
+import { NONE_REVOKED, type Revoked, readRevoked } from './revoked.ts';
 
 export class Credentials {
   readonly #files: IdentityFiles | null;
@@ -21,7 +21,7 @@ export class Credentials {
   #certificateExpiries: readonly Expiry[] | null = null;
   readonly #listeners: (() => void)[] = [];
 
-  private constructor(files: IdentityFiles | null, stamp: string, now: Loaded) {
+  private constructor(files: IdentityFiles | null, stamp: string, now: LoadedCredentials) {
     this.#stamp = stamp;
     this.#files = files;
     this.#identity = now.identity;
@@ -31,12 +31,12 @@ export class Credentials {
   static load(files: IdentityFiles): Credentials {
     // Stat the files before reading them, so that a write during the read is later seen as a
     // change.
-    return new Credentials(files, stampOf(files), read(files, null));
+    return new Credentials(files, revocationFilesVersion(files), read(files, null));
   }
 
   /** Fixed credentials without files. `reload` does nothing. */
   static of(identity: NodeIdentity): Credentials {
-    return new Credentials(null, stampOf(null), { identity, revoked: NOBODY });
+    return new Credentials(null, revocationFilesVersion(null), { identity, revoked: NONE_REVOKED });
   }
 
   get identity(): NodeIdentity {
@@ -78,7 +78,7 @@ export class Credentials {
    */
   takeRevocationChange(): boolean {
     const before = this.#stamp;
-    this.#stamp = stampOf(this.#files);
+    this.#stamp = revocationFilesVersion(this.#files);
     return this.#stamp !== before;
   }
 
@@ -91,16 +91,16 @@ export class Credentials {
     const now = read(this.#files, { identity: this.#identity, revoked: this.#revoked });
     const before = this.#identity.nodeId;
     if (now.identity.nodeId !== before) {
-      const found = `${this.#files.certFile} is now the certificate of "${now.identity.nodeId}"`;
+      const mismatchText = `${this.#files.certFile} is now the certificate of "${now.identity.nodeId}"`;
       throw new DwcpError(
         'ERR_DWCP_IDENTITY',
-        `cannot reload the TLS certificate: ${found}, not of "${before}"`,
+        `cannot reload the TLS certificate: ${mismatchText}, not of "${before}"`,
         {
           hint: `Issue one with: dwcp keys issue ${before}`,
         },
       );
     }
-    this.#use(now);
+    this.#setCredentials(now);
   }
 
   /**
@@ -111,10 +111,10 @@ export class Credentials {
     if (this.#files === null) return;
     const identity = this.#identity;
     const revoked = readRevoked(this.#files, identity.authorityPem, this.#revoked);
-    this.#use({ identity, revoked });
+    this.#setCredentials({ identity, revoked });
   }
 
-  #use({ identity, revoked }: Loaded): void {
+  #setCredentials({ identity, revoked }: LoadedCredentials): void {
     this.#identity = identity;
     this.#revoked = revoked;
     this.#certificateExpiries = null;
@@ -126,12 +126,12 @@ export class Credentials {
   }
 }
 
-interface Loaded {
+interface LoadedCredentials {
   readonly identity: NodeIdentity;
   readonly revoked: Revoked;
 }
 
-function read(files: IdentityFiles, inUse: Loaded | null): Loaded {
+function read(files: IdentityFiles, inUse: LoadedCredentials | null): LoadedCredentials {
   const identity = loadNode(files);
   const { authorityPem } = identity;
   // A new CA restarts the numbering of its CRLs, so they must not be compared with the old CA's.
@@ -139,7 +139,7 @@ function read(files: IdentityFiles, inUse: Loaded | null): Loaded {
   return { identity, revoked: readRevoked(files, authorityPem, isSame ? inUse.revoked : null) };
 }
 
-function stampOf(files: IdentityFiles | null): string {
+function revocationFilesVersion(files: IdentityFiles | null): string {
   return [files?.crlFile, files?.revokedFile].map((path) => path && versionOf(path)).join();
 }
 

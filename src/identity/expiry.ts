@@ -8,19 +8,23 @@ const DAY_MS = 86_400_000;
 const SOON_DAYS = 30;
 const NOT_RENEWED = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
 
-export function refusesPeersWithin(held: Credentials, ms: number): boolean {
+export function refusesPeersWithin(credentials: Credentials, ms: number): boolean {
   const thenMs = Date.now() + ms;
-  return held.expiries.some(
-    ({ credential, untilMs }) => untilMs <= thenMs && !(credential === 'crl' && held.isRenewed),
+  return credentials.expiries.some(
+    ({ credential, untilMs }) =>
+      untilMs <= thenMs && !(credential === 'crl' && credentials.isRenewed),
   );
 }
 
 /** One sentence with a remedy for each credential that has expired or will within 30 days. */
-export function expiringSoon(held: Credentials, nowMs: number = Date.now()): readonly string[] {
+export function expiringSoon(
+  credentials: Credentials,
+  nowMs: number = Date.now(),
+): readonly string[] {
   const texts = {
     certificate: [
       'the certificate of this node',
-      `"dwcp keys issue ${held.identity.nodeId}" issues a new one; send the agent SIGHUP to load it`,
+      `"dwcp keys issue ${credentials.identity.nodeId}" issues a new one; send the agent SIGHUP to load it`,
     ],
     ca: ['the CA certificate', 'create a new CA and issue every host a certificate from it'],
     crl: [
@@ -28,10 +32,12 @@ export function expiringSoon(held: Credentials, nowMs: number = Date.now()): rea
       '"dwcp keys crl" signs a new one; with an expired CRL this host refuses every peer',
     ],
   };
-  return held.expiries.flatMap(({ credential, untilMs }) => {
+  return credentials.expiries.flatMap(({ credential, untilMs }) => {
     if (untilMs - nowMs > SOON_DAYS * DAY_MS) return [];
     const [what, byHand] = texts[credential];
     const when = `${untilMs <= nowMs ? 'expired on' : 'is valid until'} ${new Date(untilMs).toISOString()}`;
-    return [`${what} ${when}: ${held.isRenewed && credential !== 'ca' ? NOT_RENEWED : byHand}`];
+    return [
+      `${what} ${when}: ${credentials.isRenewed && credential !== 'ca' ? NOT_RENEWED : byHand}`,
+    ];
   });
 }

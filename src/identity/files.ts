@@ -77,13 +77,13 @@ export function loadNode(files: IdentityFiles): NodeIdentity {
   const authority = parse(files.caFile, () => new X509Certificate(authorityPem));
   const key: KeyObject = parse(files.keyFile, () => createPrivateKey(privateKeyPem));
   if (!certificate.checkPrivateKey(key)) {
-    throw refused(`${files.keyFile} is not the key of ${files.certFile}`);
+    throw identityError(`${files.keyFile} is not the key of ${files.certFile}`);
   }
   if (!certificate.verify(authority.publicKey)) {
-    throw refused(`${files.certFile} was not signed by ${files.caFile}`);
+    throw identityError(`${files.certFile} was not signed by ${files.caFile}`);
   }
   if (Date.parse(certificate.validTo) < Date.now()) {
-    throw refused(`${files.certFile} expired on ${certificate.validTo}`);
+    throw identityError(`${files.certFile} expired on ${certificate.validTo}`);
   }
   return { nodeId: nodeIdOf(certificate), certificatePem, privateKeyPem, authorityPem };
 }
@@ -168,14 +168,14 @@ function parse<T>(path: string, make: () => T): T {
   try {
     return make();
   } catch (cause) {
-    throw refused(
+    throw identityError(
       `${path} is not a PEM file of the right kind: it is damaged, or a certificate and a key were mixed up`,
       cause,
     );
   }
 }
 
-function refused(message: string, cause?: unknown): DwcpError {
+function identityError(message: string, cause?: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', message, {
     hint: 'Issue the node a fresh certificate with "dwcp keys issue NODE".',
     ...(cause === undefined ? {} : { cause }),

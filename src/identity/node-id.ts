@@ -1,13 +1,13 @@
 import type { X509Certificate } from 'node:crypto';
 import { DwcpError } from '../util/errors.ts';
-import { accept } from '../util/input/form.ts';
 import { nodeId as form } from '../util/input/name.ts';
+import { validateInput } from '../util/input/validator.ts';
 
 const URI_PREFIX = 'dwcp:node:';
 
 /** Node ids are restricted because they are used in actor paths, certificates and file names. */
 export function checkNodeId(nodeId: string): void {
-  accept(form, 'the name of a node', nodeId, 'ERR_DWCP_IDENTITY');
+  validateInput(form, 'the name of a node', nodeId, 'ERR_DWCP_IDENTITY');
 }
 
 export function nodeUri(nodeId: string): string {

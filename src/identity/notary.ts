@@ -23,24 +23,24 @@ export class CertificateNotary implements Notary {
    */
   readonly #keys = new Map<string, { readonly der: Buffer; readonly key: KeyObject }>();
   #authorities: readonly KeyObject[] | null = null;
-  #own: { readonly raw: Buffer; readonly key: KeyObject } | null = null;
+  #ownKey: { readonly raw: Buffer; readonly key: KeyObject } | null = null;
 
   constructor(credentials: Credentials) {
     this.#credentials = credentials;
     credentials.onChange(() => {
       this.#keys.clear();
       this.#authorities = null;
-      this.#own = null;
+      this.#ownKey = null;
     });
   }
 
   sign(text: Uint8Array): Uint8Array {
     const { certificatePem, privateKeyPem } = this.#credentials.identity;
-    this.#own ??= {
+    this.#ownKey ??= {
       raw: new X509Certificate(certificatePem).raw,
       key: createPrivateKey(privateKeyPem),
     };
-    const { raw, key } = this.#own;
+    const { raw, key } = this.#ownKey;
     const length = Buffer.alloc(LENGTH_BYTES);
     length.writeUInt16BE(raw.length);
     return Buffer.concat([length, raw, sign(digestFor(key), text, key)]);
@@ -66,10 +66,10 @@ export class CertificateNotary implements Notary {
   }
 
   #keyOf(host: string, der: Uint8Array): KeyObject | null {
-    const known = this.#keys.get(host);
-    if (known?.der.equals(der) === true) return known.key;
+    const cachedKey = this.#keys.get(host);
+    if (cachedKey?.der.equals(der) === true) return cachedKey.key;
     const certificate = new X509Certificate(der);
-    this.#authorities ??= keysIn(this.#credentials.identity.authorityPem);
+    this.#authorities ??= parsePublicKeys(this.#credentials.identity.authorityPem);
     const isOurs = this.#authorities.some((authority) => certificate.verify(authority));
     if (!isOurs || nodeIdOf(certificate) !== host) return null;
     if (this.#keys.size >= KEYS_MAX) this.#keys.clear();
@@ -79,7 +79,7 @@ export class CertificateNotary implements Notary {
 }
 
 /** The public keys of all certificates in a CA file, which holds two while the CA is rotated. */
-function keysIn(pem: string): readonly KeyObject[] {
+function parsePublicKeys(pem: string): readonly KeyObject[] {
   return (pem.match(PEM_CERTIFICATE) ?? []).map((each) => new X509Certificate(each).publicKey);
 }
 

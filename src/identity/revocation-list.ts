@@ -64,7 +64,7 @@ export function serialOf(text: string): string {
 /** Refuses an older CRL, which would readmit the certificates that were revoked since. */
 export function checkNotOlder(path: string, list: RevocationList, inUse: RevocationList): void {
   if (list.number >= inUse.number) return;
-  throw refused(
+  throw invalidCrlError(
     path,
     `is CRL number ${list.number}, older than number ${inUse.number}, which is in use`,
   );
@@ -90,13 +90,13 @@ function parse(path: string, text: string): SignedList {
     return { crl, number: numberOf(crl) };
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw refused(path, `is not a CRL in PEM format: ${why}`, cause);
+    throw invalidCrlError(path, `is not a CRL in PEM format: ${why}`, cause);
   }
 }
 
 function readText(path: string): string {
   try {
-    if (statSync(path).size > FILE_BYTES_MAX) throw refused(path, 'is too long');
+    if (statSync(path).size > FILE_BYTES_MAX) throw invalidCrlError(path, 'is too long');
     return readFileSync(path, 'utf8');
   } catch (cause) {
     if (cause instanceof DwcpError) throw cause;
@@ -143,7 +143,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   const authority = new Certificate(authorityPem);
   const uses = authority.getExtension(KeyUsagesExtension)?.usages;
   if (uses !== undefined && (uses & KeyUsageFlags.cRLSign) === 0) {
-    throw refused(path, 'cannot be used: the CA certificate does not allow signing CRLs');
+    throw invalidCrlError(path, 'cannot be used: the CA certificate does not allow signing CRLs');
   }
   const hash = crl.signatureAlgorithm.hash?.name.replace('-', '').toLowerCase() ?? null;
   const { publicKey } = new X509Certificate(authorityPem);
@@ -151,7 +151,7 @@ function checkSigner(path: string, crl: x509.X509Crl, authorityPem: string): voi
   const isOurs =
     crl.issuer === authority.subject &&
     verify(hash, signed, publicKey, new Uint8Array(crl.signature));
-  if (!isOurs) throw refused(path, "was not signed by this host's CA");
+  if (!isOurs) throw invalidCrlError(path, "was not signed by this host's CA");
 }
 
 /**
@@ -176,14 +176,14 @@ function headerBytes(der: Uint8Array): number {
 function checkDates(path: string, { thisUpdate, nextUpdate }: x509.X509Crl): void {
   const nowMs = Date.now();
   if (thisUpdate.getTime() > nowMs) {
-    throw refused(path, `is not valid before ${thisUpdate.toISOString()}`);
+    throw invalidCrlError(path, `is not valid before ${thisUpdate.toISOString()}`);
   }
-  if (nextUpdate === undefined) throw refused(path, 'has no expiry date (nextUpdate)');
+  if (nextUpdate === undefined) throw invalidCrlError(path, 'has no expiry date (nextUpdate)');
   if (nextUpdate.getTime() > nowMs) return;
-  throw refused(path, `expired on ${nextUpdate.toISOString()}`);
+  throw invalidCrlError(path, `expired on ${nextUpdate.toISOString()}`);
 }
 
-function refused(path: string, why: string, cause?: unknown): DwcpError {
+function invalidCrlError(path: string, why: string, cause?: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', `${path} ${why}`, {
     hint: 'Sign a new certificate revocation list (CRL) with "dwcp keys crl", and copy the resulting crl.pem to this path.',
     ...(cause === undefined ? {} : { cause }),

@@ -39,7 +39,7 @@ export function recordIssued(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
   const until = new Date(certificate.validTo).toISOString();
   const line = `${serialOf(certificate.serialNumber)} ${nodeIdOf(certificate)} ${until}\n`;
-  appendFileSync(bookOf(directory), line, { mode: 0o600 });
+  appendFileSync(issuedRecordPath(directory), line, { mode: 0o600 });
 }
 
 /** The serial numbers of a node's unexpired certificates. */
@@ -50,7 +50,7 @@ export function issuedTo(directory: string, nodeId: string): readonly string[] {
 }
 
 /** The serial numbers that need no entry any more, because every host takes them for expired. */
-function longExpired(directory: string, signedMs: number): ReadonlySet<string> {
+function longExpiredSerials(directory: string, signedMs: number): ReadonlySet<string> {
   // The last CRL must agree on the date, so that one run with a wrong clock readmits nobody.
   const beforeMs = Math.min(Date.now(), signedMs) - KEEP_EXPIRED_DAYS * DAY_MS;
   return new Set(
@@ -61,8 +61,8 @@ function longExpired(directory: string, signedMs: number): ReadonlySet<string> {
 function readIssued(
   directory: string,
 ): readonly { serial: string; node: string; untilMs: number }[] {
-  if (!existsSync(bookOf(directory))) return [];
-  return readFileSync(bookOf(directory), 'utf8')
+  if (!existsSync(issuedRecordPath(directory))) return [];
+  return readFileSync(issuedRecordPath(directory), 'utf8')
     .split('\n')
     .map((line) => {
       const [serial = '', node = '', until = ''] = line.split(' ');
@@ -80,37 +80,43 @@ export async function signList(
   const authority = loadAuthority(directory);
   const crlFile = crlFileOf(directory);
   const before = existsSync(crlFile) ? readSigned(crlFile, authority.certificatePem) : null;
-  const expired = longExpired(directory, before?.crl.thisUpdate.getTime() ?? 0);
-  const known = (before?.crl.entries ?? []).filter(
+  const expired = longExpiredSerials(directory, before?.crl.thisUpdate.getTime() ?? 0);
+  const previousEntries = (before?.crl.entries ?? []).filter(
     ({ serialNumber }) => !expired.has(serialOf(serialNumber)),
   );
-  const listed = new Set(known.map(({ serialNumber }) => serialOf(serialNumber)));
-  const news = [...new Set(added.map(serialOf))].filter(
-    (serial) => !listed.has(serial) && !expired.has(serial),
+  const revokedSerials = new Set(previousEntries.map(({ serialNumber }) => serialOf(serialNumber)));
+  const newSerials = [...new Set(added.map(serialOf))].filter(
+    (serial) => !revokedSerials.has(serial) && !expired.has(serial),
   );
   const nowMs = Date.now();
   const nextUpdate = new Date(nowMs + days * DAY_MS);
   const number = (before !== null && before.number > after ? before.number : after) + 1n;
   const entries = [
-    ...known.map(({ serialNumber, revocationDate }) => ({ serialNumber, revocationDate })),
-    ...news.map((serial) => ({ serialNumber: evenHex(serial), revocationDate: new Date(nowMs) })),
+    ...previousEntries.map(({ serialNumber, revocationDate }) => ({
+      serialNumber,
+      revocationDate,
+    })),
+    ...newSerials.map((serial) => ({
+      serialNumber: evenHex(serial),
+      revocationDate: new Date(nowMs),
+    })),
   ];
   // The CRL is valid from yesterday, for hosts whose clocks run behind.
   const thisUpdate = new Date(nowMs - DAY_MS);
   const pem = await sign(authority, { number, entries, thisUpdate, nextUpdate });
   replaceFile(crlFile, pem, 0o644);
   const goodUntil = nextUpdate.toISOString();
-  return { crlFile, number: Number(number), added: news, revoked: entries.length, goodUntil };
+  return { crlFile, number: Number(number), added: newSerials, revoked: entries.length, goodUntil };
 }
 
-interface ListParts {
+interface RevocationListFields {
   readonly number: bigint;
   readonly entries: X509CrlEntryParams[];
   readonly thisUpdate: Date;
   readonly nextUpdate: Date;
 }
 
-async function sign(authority: Authority, parts: ListParts): Promise<string> {
+async function sign(authority: Authority, fields: RevocationListFields): Promise<string> {
   const certificate = new x509.X509Certificate(authority.certificatePem);
   const uses = certificate.getExtension(x509.KeyUsagesExtension)?.usages;
   if (uses !== undefined && (uses & x509.KeyUsageFlags.cRLSign) === 0) {
@@ -118,7 +124,7 @@ async function sign(authority: Authority, parts: ListParts): Promise<string> {
       hint: 'Create a new CA with "dwcp keys init", or list the revoked hosts in identity.revokedFile on every host.',
     });
   }
-  const { number, ...rest } = parts;
+  const { number, ...rest } = fields;
   const crl = await x509.X509CrlGenerator.create({
     ...rest,
     issuer: certificate.subject,
@@ -135,14 +141,15 @@ function extensions(number: bigint, authority: Certificate): Extension[] {
   const body = (bytes[0] ?? 0) < 0x80 ? bytes : Buffer.concat([Buffer.of(0), bytes]);
   const der = Buffer.concat([Buffer.of(2, body.length), body]);
   const keyId = authority.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
-  const ofKey = keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId, false)];
-  return [new x509.Extension(CRL_NUMBER, false, der), ...ofKey];
+  const keyIdExtensions =
+    keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId, false)];
+  return [new x509.Extension(CRL_NUMBER, false, der), ...keyIdExtensions];
 }
 
 function evenHex(hex: string): string {
   return hex.length % 2 === 0 ? hex : `0${hex}`;
 }
 
-function bookOf(directory: string): string {
+function issuedRecordPath(directory: string): string {
   return join(directory, 'issued');
 }

@@ -18,7 +18,7 @@ export function watchRevoked(
   onChange: (error: DwcpError | null) => void,
 ): () => void {
   const reread = (): void => {
-    timer = later();
+    timer = scheduleReread();
     if (!credentials.takeRevocationChange()) return;
     try {
       credentials.reloadRevoked();
@@ -28,7 +28,7 @@ export function watchRevoked(
     }
     onChange(null);
   };
-  const later = (): NodeJS.Timeout => setTimeout(reread, untilBeatMs(EVERY_MS)).unref();
-  let timer = later();
+  const scheduleReread = (): NodeJS.Timeout => setTimeout(reread, untilBeatMs(EVERY_MS)).unref();
+  let timer = scheduleReread();
   return () => clearTimeout(timer);
 }

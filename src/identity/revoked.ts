@@ -31,7 +31,7 @@ export class Revoked {
   }
 }
 
-export const NOBODY: Revoked = new Revoked([], null);
+export const NONE_REVOKED: Revoked = new Revoked([], null);
 
 export function readRevoked(
   files: IdentityFiles,

@@ -7,7 +7,7 @@ import { DwcpError } from '../util/errors.ts';
 import type { DemoCluster } from './cluster.ts';
 
 const GROUP_WITHIN_MS = 60_000;
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 
 export class Carousel {
   readonly #clients: DemoCluster['clients'];
@@ -31,7 +31,7 @@ export class Carousel {
     while (performance.now() < deadlineMs) {
       const { group, peers } = await this.client(host).status();
       if (group.leader !== null && peers.every(({ connected }) => connected)) break;
-      await delay(LOOK_EVERY_MS);
+      await delay(POLL_INTERVAL_MS);
     }
     await this.client(host).startGuest('memory', vm, guestOptions);
   }

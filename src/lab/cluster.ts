@@ -88,7 +88,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
   const agents = new Map<string, Agent>();
   let isStopping = false;
   const start = async (node: string): Promise<void> => {
-    if (isStopping) throw stopped();
+    if (isStopping) throw startupCancelledError();
     const agent = spawnAgent({
       program: programOf(options, node),
       prefix: options.prefix?.(node) ?? [],
@@ -100,9 +100,9 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
     await agentReady(node, agent);
   };
   const pid = (node: string): number => {
-    const found = agents.get(node)?.process.pid;
-    assert(found !== undefined, `agent ${node} was started`);
-    return found;
+    const agentPid = agents.get(node)?.process.pid;
+    assert(agentPid !== undefined, `agent ${node} was started`);
+    return agentPid;
   };
   const exited = async (node: string): Promise<void> => {
     const child = agents.get(node)?.process;
@@ -152,10 +152,10 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
       return ports[index + nodes.length] ?? 0;
     });
     starting = Promise.allSettled(eachReady);
-    const ready = await Promise.race([Promise.all(eachReady), aborted(options.signal)]);
+    const ready = await Promise.race([Promise.all(eachReady), rejectOnAbort(options.signal)]);
     for (const [index, id] of nodes.entries()) {
-      const own = { host: hostOf(id), port: ready[index] ?? 0 };
-      const address = (await options.reach?.(id, own)) ?? own;
+      const ownAddress = { host: hostOf(id), port: ready[index] ?? 0 };
+      const address = (await options.reach?.(id, ownAddress)) ?? ownAddress;
       clients.set(id, new AdminClient({ address, identity: operator, expectedNode: id }));
     }
     const dataDirs = nodes.map((id) => dataDir(directory, id));
@@ -171,14 +171,14 @@ function programOf({ program }: DemoClusterOptions, node: string): string {
 }
 
 /** Rejects when `signal` is aborted, and never resolves. */
-function aborted(signal: AbortSignal | undefined): Promise<never> {
+function rejectOnAbort(signal: AbortSignal | undefined): Promise<never> {
   return new Promise((_, reject) => {
-    if (signal?.aborted) reject(stopped());
-    signal?.addEventListener('abort', () => reject(stopped()), { once: true });
+    if (signal?.aborted) reject(startupCancelledError());
+    signal?.addEventListener('abort', () => reject(startupCancelledError()), { once: true });
   });
 }
 
-function stopped(): DwcpError {
+function startupCancelledError(): DwcpError {
   return new DwcpError('ERR_DWCP_CANCELLED', 'the demo cluster was stopped during startup');
 }
 

@@ -18,8 +18,8 @@ const USED_BYTES = 64 * MIB;
 export const DISK_WORKLOAD: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
 /** Creates the image, and returns the QEMU arguments that attach it. */
-export function diskArguments(folder: string): readonly string[] {
-  const filename = join(folder, 'disk.raw');
+export function diskArguments(directory: string): readonly string[] {
+  const filename = join(directory, 'disk.raw');
   writeFileSync(filename, randomBytes(USED_BYTES), { flag: 'wx', mode: 0o600 });
   truncateSync(filename, DISK_BYTES);
   return rawDiskArguments(filename);

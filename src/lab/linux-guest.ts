@@ -93,10 +93,10 @@ export async function runScript(name: string, ...args: readonly string[]): Promi
     });
     return stdout;
   } catch (cause) {
-    const said = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
+    const errorText = (cause as { readonly stderr?: string }).stderr?.trim() || String(cause);
     throw new DwcpError(
       'ERR_DWCP_QEMU_MISSING',
-      `cannot prepare QEMU and the Linux guest for the demo: scripts/${name}: ${said}`,
+      `cannot prepare QEMU and the Linux guest for the demo: scripts/${name}: ${errorText}`,
       {
         hint: 'The first run needs network access to download QEMU and a kernel. "dwcp demo" without --guest qemu needs neither.',
         cause,

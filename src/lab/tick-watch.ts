@@ -176,11 +176,11 @@ class SerialReader {
 }
 
 function serialFiles(dataDir: string): readonly string[] {
-  const folder = join(dataDir, 'qemu-guests');
+  const directory = join(dataDir, 'qemu-guests');
   try {
-    return readdirSync(folder).flatMap((guest) => {
-      const isThere = readdirSync(join(folder, guest)).includes('serial');
-      return isThere ? [join(folder, guest, 'serial')] : [];
+    return readdirSync(directory).flatMap((guest) => {
+      const isThere = readdirSync(join(directory, guest)).includes('serial');
+      return isThere ? [join(directory, guest, 'serial')] : [];
     });
   } catch {
     return []; // No VM has run on this host yet, or its directory was just removed.

@@ -52,7 +52,7 @@ function load(): Addon {
  * Wraps native failures as `ERR_DWCP_NATIVE`. A TypeError is a bug in dwcp and is rethrown
  * unchanged.
  */
-export function coded<T>(work: () => T): T {
+export function callNative<T>(work: () => T): T {
   try {
     return work();
   } catch (cause) {
@@ -62,15 +62,17 @@ export function coded<T>(work: () => T): T {
 }
 
 export type NativeError = Error & { readonly errno?: string };
-export type Answer<T> = (error: NativeError | null, value: T) => void;
+export type NativeCallback<T> = (error: NativeError | null, value: T) => void;
 
 /** As `coded`, for native work on another thread. `errorOf` may give that work's failure another code. */
-export async function answered<T>(
-  ask: (done: Answer<T>) => void,
+export async function callNativeAsync<T>(
+  ask: (done: NativeCallback<T>) => void,
   errorOf: (cause: NativeError) => DwcpError = nativeError,
 ): Promise<T> {
   return await new Promise<T>((resolve, reject) =>
-    coded(() => ask((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause))))),
+    callNative(() =>
+      ask((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause)))),
+    ),
   );
 }
 

@@ -18,7 +18,7 @@ export interface AesGcm {
 }
 
 export interface AesGcmAddon {
-  readonly AesGcm: new (library: string, key: Uint8Array, forSealing: boolean) => AesGcm;
+  readonly AesGcm: new (library: string, key: Uint8Array, isForEncryption: boolean) => AesGcm;
   readonly aesGcmLibraries: () => readonly AesGcmLibrary[];
 }
 

@@ -7,7 +7,7 @@ import {
   PAGE_DIGEST_BYTES,
   type Region,
 } from '../ports/memory.ts';
-import { type Answer, addon, answered, coded } from './addon.ts';
+import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
 import { keyBytes } from './memory.ts';
 
 /** A table of digests in native memory. It lives until the handle is garbage-collected. */
@@ -37,7 +37,7 @@ export interface DigestAddon {
     firstPage: number,
     pageCount: number,
     key: Uint8Array | null,
-    done: Answer<NativeRuns>,
+    done: NativeCallback<NativeRuns>,
   ): void;
   readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeRuns;
   probeProcessPage(pid: number, address: bigint): void;
@@ -54,18 +54,20 @@ export async function scanDigests(
   key: DigestKey,
 ): Promise<Digests> {
   return runsOf(
-    await answered((done) => addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done)),
+    await callNativeAsync((done) =>
+      addon.scanDigests(memory, firstPage, pageCount, keyBytes(key), done),
+    ),
   );
 }
 
 export function digestTableOf(handle: DigestTableHandle): DigestTable {
   return (firstPage, pageCount) =>
-    runsOf(coded(() => addon.readDigestTable(handle, firstPage, pageCount)));
+    runsOf(callNative(() => addon.readDigestTable(handle, firstPage, pageCount)));
 }
 
 /** Throws, with an `errno`, unless the page at `address` of process `pid` can be read. */
 export function probeProcessPage(pid: number, address: bigint): void {
-  coded(() => addon.probeProcessPage(pid, address));
+  callNative(() => addon.probeProcessPage(pid, address));
 }
 
 export function runsOf({ counts, digests }: NativeRuns): Digests {

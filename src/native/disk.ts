@@ -4,24 +4,29 @@
  */
 import type { DigestKey, Digests, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
-import { type Answer, addon, answered, coded } from './addon.ts';
+import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
 import { type NativeRuns, runsOf } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
 
 interface ImageHandle {
   writeRegion(): NativeRegion;
-  scan(firstPage: number, pageCount: number, survey: DiskSurvey | null, done: Answer<number>): void;
-  digests(firstPage: number, pageCount: number, done: Answer<NativeRuns>): void;
-  forgetDigests(done: Answer<void>): void;
-  flush(done: Answer<void>): void;
-  close(flushes: boolean, done: Answer<void>): void;
+  scan(
+    firstPage: number,
+    pageCount: number,
+    survey: DiskSurvey | null,
+    done: NativeCallback<number>,
+  ): void;
+  digests(firstPage: number, pageCount: number, done: NativeCallback<NativeRuns>): void;
+  forgetDigests(done: NativeCallback<void>): void;
+  flush(done: NativeCallback<void>): void;
+  close(flushes: boolean, done: NativeCallback<void>): void;
 }
 
 export interface DiskAddon {
   readonly DiskImage: new (
     sizeBytes: number,
     digestKey: Uint8Array | null,
-    ...place: ImagePlace
+    ...place: ImageLocation
   ) => ImageHandle;
   readonly DiskContents: new (secret: Uint8Array, of: number | ImageHandle) => DiskContents;
   readonly DiskReader: new (
@@ -32,15 +37,20 @@ export interface DiskAddon {
     survey: DiskSurvey | null,
     contents: DiskContents | null,
   ) => {
-    next(pages: PageSet, bytesMax: number, done: Answer<number>): void;
+    next(pages: PageSet, bytesMax: number, done: NativeCallback<number>): void;
     close(): void;
   };
   readonly SharedDisks: new (files: readonly SharedFile[], side: SharedDisksSide) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
-  dropPages(region: Region, pages: PageSet, done: Answer<void>): void;
+  dropPages(region: Region, pages: PageSet, done: NativeCallback<void>): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
-  readPieces(fd: number, offsets: readonly number[], bytes: number, done: Answer<Buffer>): void;
-  syncPaths(paths: readonly string[], done: Answer<void>): void;
+  readPieces(
+    fd: number,
+    offsets: readonly number[],
+    bytes: number,
+    done: NativeCallback<Buffer>,
+  ): void;
+  syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
 }
 
 export const DISK_SECRET_BYTES = 24;
@@ -68,7 +78,9 @@ export interface DiskContents {
  * Either the descriptor of a raw image, which is duplicated, or the NBD export of an image in any
  * format.
  */
-export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, exportName: string];
+export type ImageLocation =
+  | readonly [fd: number]
+  | readonly [socketPath: string, exportName: string];
 
 /**
  * A disk image, addressed by the offsets that the guest sees. Once a call has rejected with
@@ -77,8 +89,8 @@ export type ImagePlace = readonly [fd: number] | readonly [socketPath: string, e
 export class DiskImage {
   readonly #handle: ImageHandle;
 
-  constructor(sizeBytes: number, digestKey: DigestKey, ...place: ImagePlace) {
-    this.#handle = coded(() => new addon.DiskImage(sizeBytes, keyBytes(digestKey), ...place));
+  constructor(sizeBytes: number, digestKey: DigestKey, ...place: ImageLocation) {
+    this.#handle = callNative(() => new addon.DiskImage(sizeBytes, keyBytes(digestKey), ...place));
   }
 
   /**
@@ -195,7 +207,7 @@ export function openDiskReader(options: DiskReaderOptions): NativeDiskReader {
 
 /** Creates a region that uses memory only for the pages that are written. */
 export function createSparseRegion(pageCount: number): NativeRegion {
-  return coded(() => addon.createSparseRegion(pageCount));
+  return callNative(() => addon.createSparseRegion(pageCount));
 }
 
 /** Frees the memory of these pages. The set must not change meanwhile. */
@@ -221,8 +233,8 @@ export function syncPaths(paths: readonly string[]): Promise<void> {
   return onStorage((done) => addon.syncPaths(paths, done));
 }
 
-function onStorage<T>(ask: (done: Answer<T>) => void): Promise<T> {
-  return answered(ask, (cause) => {
+function onStorage<T>(ask: (done: NativeCallback<T>) => void): Promise<T> {
+  return callNativeAsync(ask, (cause) => {
     const { message, errno = 'EIO' } = cause;
     return new DwcpError('ERR_DWCP_STORAGE', message, { cause, errno });
   });

@@ -74,7 +74,7 @@ export interface NativeEngine {
     receiveSecret: Uint8Array,
     bytesPerKey: number,
   ): boolean;
-  setRdma(link: number, wish: RdmaPolicy, why: string, isZeroCopy: boolean): void;
+  setRdma(link: number, policy: RdmaPolicy, why: string, isZeroCopy: boolean): void;
   setMaxBandwidth(link: number, bytesPerSec: number): void;
   setCodecPolicy(
     link: number,
@@ -178,7 +178,7 @@ export interface NativeEngine {
   close(): void;
 }
 
-export interface SealedFrame {
+export interface EncryptedFrame {
   readonly nonce: Uint8Array;
   readonly body: Uint8Array;
   readonly tag: Uint8Array;
@@ -188,8 +188,8 @@ export interface SealedFrame {
  * Encrypts and authenticates the frames of one direction of a link. See `native/crypto/encryptor.h`.
  */
 export interface FrameEncryptor {
-  encryptChunk(header: Uint8Array, body: Uint8Array): SealedFrame;
-  encryptSmall(header: Uint8Array, body: Uint8Array): SealedFrame;
+  encryptChunk(header: Uint8Array, body: Uint8Array): EncryptedFrame;
+  encryptSmall(header: Uint8Array, body: Uint8Array): EncryptedFrame;
   decrypt(
     header: Uint8Array,
     nonce: Uint8Array,

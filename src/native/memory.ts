@@ -11,7 +11,7 @@ import type {
   TrackedSlice,
 } from '../ports/memory.ts';
 import { complete } from '../util/promised.ts';
-import { type Answer, addon, answered, coded } from './addon.ts';
+import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
 
 /** A memfd that is mapped shared, so any process that gets `fd` sees the same memory. */
 export interface NativeRegion extends Region {
@@ -51,8 +51,8 @@ export interface PageKernels {
 
 interface NativeTracker {
   readonly backend: DirtyTrackingBackend;
-  scan(into: PageSet, isPaused: boolean, done: Answer<DirtyScan>): void;
-  trackNextSlice(into: PageSet, skipsHoles: boolean, done: Answer<TrackedSlice>): void;
+  scan(into: PageSet, isPaused: boolean, done: NativeCallback<DirtyScan>): void;
+  trackNextSlice(into: PageSet, skipsHoles: boolean, done: NativeCallback<TrackedSlice>): void;
   stop(): void;
   close(): void;
 }
@@ -104,7 +104,7 @@ export interface MapRegionOptions {
 
 export function createRegion(options: CreateRegionOptions): NativeRegion {
   const { name, sizeBytes, hugePageBytes = 0 } = options;
-  return coded(() => addon.createRegion(name, sizeBytes, hugePageBytes));
+  return callNative(() => addon.createRegion(name, sizeBytes, hugePageBytes));
 }
 
 /**
@@ -114,12 +114,12 @@ export function createRegion(options: CreateRegionOptions): NativeRegion {
 export function createTransparentRegion(
   options: Omit<CreateRegionOptions, 'hugePageBytes'>,
 ): NativeRegion {
-  return coded(() => addon.createTransparentRegion(options.name, options.sizeBytes));
+  return callNative(() => addon.createTransparentRegion(options.name, options.sizeBytes));
 }
 
 /** Maps part of a file as a region. `fd` is duplicated, so the caller still closes its own. */
 export function mapRegion(options: MapRegionOptions): NativeRegion {
-  return coded(() => addon.mapRegion(options.fd, options.sizeBytes, options.offsetBytes));
+  return callNative(() => addon.mapRegion(options.fd, options.sizeBytes, options.offsetBytes));
 }
 
 /**
@@ -132,11 +132,11 @@ export function joinRegions(
   { isCoarse = false }: { readonly isCoarse?: boolean } = {},
 ): NativeRegion {
   const fdsAndSizes = parts.flatMap(({ fd, sizeBytes }) => [fd, sizeBytes]);
-  return coded(() => addon.joinRegions(fdsAndSizes, isCoarse));
+  return callNative(() => addon.joinRegions(fdsAndSizes, isCoarse));
 }
 
 export function createPageSet(pageCount: number): NativePageSet {
-  return coded(() => new addon.PageSet(pageCount));
+  return callNative(() => new addon.PageSet(pageCount));
 }
 
 export interface CreateTrackerOptions {
@@ -153,10 +153,10 @@ export interface CreateTrackerOptions {
 
 export function createTracker(options: CreateTrackerOptions): DirtyTracker {
   const { backend, pid, address, region } = options;
-  return asPort(coded(() => new addon.DirtyTracker(backend, pid, address, region)));
+  return toDirtyTracker(callNative(() => new addon.DirtyTracker(backend, pid, address, region)));
 }
 
-export interface OutsideOptions {
+export interface ExternalTrackingOptions {
   readonly pid: number;
   /**
    * The address ranges at which process `pid` maps the guest's memory, in the order of the agent's
@@ -182,18 +182,22 @@ export interface OutsideOptions {
  * Starts kernel dirty tracking of a process that does not cooperate. The process is stopped for
  * less than a millisecond.
  */
-export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): DirtyTracker {
+export function trackExternalProcess({
+  pid,
+  ranges,
+  hasOwnTables,
+}: ExternalTrackingOptions): DirtyTracker {
   const where = BigUint64Array.from(
     ranges.flatMap(({ address, sizeBytes, fd = -1 }) => [address, BigInt(sizeBytes), BigInt(fd)]),
   );
   const backend = hasOwnTables ? 'outside-kvm' : 'outside';
-  const tracker = coded(() => new addon.DirtyTracker(backend, pid, where));
+  const tracker = callNative(() => new addon.DirtyTracker(backend, pid, where));
   return {
-    ...asPort(tracker),
+    ...toDirtyTracker(tracker),
     trackNextSlice: (into, holes, done) =>
       complete(
         () =>
-          answered<TrackedSlice>((answer) =>
+          callNativeAsync<TrackedSlice>((answer) =>
             tracker.trackNextSlice(into, holes === 'skip', answer),
           ),
         done,
@@ -202,12 +206,12 @@ export function trackOutside({ pid, ranges, hasOwnTables }: OutsideOptions): Dir
   };
 }
 
-function asPort(tracker: NativeTracker): DirtyTracker {
+function toDirtyTracker(tracker: NativeTracker): DirtyTracker {
   return {
     backend: tracker.backend,
     scan: (into, vm, done) =>
       complete(
-        () => answered<DirtyScan>((answer) => tracker.scan(into, vm === 'paused', answer)),
+        () => callNativeAsync<DirtyScan>((answer) => tracker.scan(into, vm === 'paused', answer)),
         done,
       ),
     close: () => tracker.close(),
@@ -219,15 +223,15 @@ function asPort(tracker: NativeTracker): DirtyTracker {
  * (with the step's name and errno), or if the scan misses a write.
  */
 export function probeWriteTracking(backend: KernelTracking | 'outside'): void {
-  coded(() => addon.probeWriteTracking(backend));
+  callNative(() => addon.probeWriteTracking(backend));
 }
 
-let best: DirtyTrackingBackend | null = null;
+let cachedBestBackend: DirtyTrackingBackend | null = null;
 
 /** The backend that `auto` picks on this machine, probed once. */
 export function bestTracking(): DirtyTrackingBackend {
-  best ??= (['pagemap-scan', 'soft-dirty'] as const).find(isTracked) ?? 'rehash';
-  return best;
+  cachedBestBackend ??= (['pagemap-scan', 'soft-dirty'] as const).find(isTracked) ?? 'rehash';
+  return cachedBestBackend;
 }
 
 function isTracked(backend: KernelTracking): boolean {
@@ -252,7 +256,7 @@ export function digestPages(
   key: DigestKey = null,
   holes: Holes = 'read',
 ): Uint8Array {
-  return coded(() =>
+  return callNative(() =>
     addon.digestPages(region, firstPage, pageCount, keyBytes(key), holes === 'skip'),
   );
 }
@@ -273,7 +277,7 @@ export interface PageHashOptions {
  */
 export function hashPages(options: PageHashOptions, pageCount: number): Uint8Array {
   const { region, firstPage, key } = options;
-  return coded(() => addon.hashPages(region, firstPage, pageCount, key));
+  return callNative(() => addon.hashPages(region, firstPage, pageCount, key));
 }
 
 /** Removes from `set` the pages that match these hashes, and returns how many they are. */
@@ -283,7 +287,7 @@ export function removeEqualPages(
   set: PageSet,
 ): number {
   const { region, firstPage, key } = options;
-  return coded(() => addon.removeEqualPages(region, firstPage, hashes, key, set));
+  return callNative(() => addon.removeEqualPages(region, firstPage, hashes, key, set));
 }
 
 /**
@@ -291,7 +295,7 @@ export function removeEqualPages(
  * means none.
  */
 export function fillRegion(region: Region, seed: number, zeroEvery: number): void {
-  coded(() => addon.fillRegion(region, seed, zeroEvery));
+  callNative(() => addon.fillRegion(region, seed, zeroEvery));
 }
 
 export const pageKernels: PageKernels = addon.kernels;

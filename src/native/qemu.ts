@@ -3,7 +3,7 @@
  */
 
 import type { DigestKey } from '../ports/memory.ts';
-import { addon, coded } from './addon.ts';
+import { addon, callNative } from './addon.ts';
 import type { DigestTableHandle } from './digests.ts';
 import { keyBytes, type NativeRegion } from './memory.ts';
 
@@ -58,7 +58,7 @@ export function qemuRoundTrip(
 
 /** Part of another process's memory, as a region that the content cache can read. */
 export function openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion {
-  return coded(() => addon.openProcessRam(pid, address, sizeBytes));
+  return callNative(() => addon.openProcessRam(pid, address, sizeBytes));
 }
 
 export interface QemuSourceEvent {
@@ -105,7 +105,7 @@ export function openQemuSource(
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
-  return coded(
+  return callNative(
     () =>
       new addon.QemuSource(
         onEvents,
@@ -147,7 +147,7 @@ export interface NativeQemuTarget {
   lastSequence(): number;
   /** Ends all writes to QEMU's memory, and gives QEMU the device state. */
   finish(): void;
-  /** See {@link giveQemu}. */
+  /** See {@link attachQemu}. */
   replace(qemuPath: string, pid: number): boolean;
   /**
    * Reads the source QEMU's stream from a copy of the socket `fd`, if it comes that way. The pages
@@ -179,8 +179,12 @@ export interface QemuTargetOptions {
  * Switches `target` to a new QEMU. Returns false if the stream has begun, and throws if no QEMU
  * listens at `qemuPath`.
  */
-export function giveQemu(target: NativeQemuTarget, qemuPath: string, pid: number | null): boolean {
-  return coded(() => target.replace(qemuPath, pid ?? 0));
+export function attachQemu(
+  target: NativeQemuTarget,
+  qemuPath: string,
+  pid: number | null,
+): boolean {
+  return callNative(() => target.replace(qemuPath, pid ?? 0));
 }
 
 /** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
@@ -189,7 +193,7 @@ export function giveConnection(
   fd: number,
   ram: { readonly pid: number; readonly address: bigint; readonly memoryBytes: number },
 ): void {
-  coded(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
+  callNative(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
 }
 
 /** Throws if no QEMU listens at `qemuPath`. */
@@ -199,7 +203,9 @@ export function openQemuTarget(
 ): NativeQemuTarget {
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
   const key = keyBytes(digestKey);
-  return coded(() => new addon.QemuTarget(onEvents, listenPath, qemuPath, pid ?? 0, ramPages, key));
+  return callNative(
+    () => new addon.QemuTarget(onEvents, listenPath, qemuPath, pid ?? 0, ramPages, key),
+  );
 }
 
 export interface DeviceGateEvent {
@@ -226,5 +232,5 @@ export function openDeviceGate(
   onEvent: (event: DeviceGateEvent) => void,
 ): NativeDeviceGate {
   const onEvents = (events: readonly DeviceGateEvent[]): void => events.forEach(onEvent);
-  return coded(() => new addon.DeviceGate(onEvents, listenPath, onwardPath));
+  return callNative(() => new addon.DeviceGate(onEvents, listenPath, onwardPath));
 }

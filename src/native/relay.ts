@@ -4,7 +4,7 @@
  * `native/relay/`.
  */
 import type { Transcoder } from '../ports/local-sockets.ts';
-import { addon, coded } from './addon.ts';
+import { addon, callNative } from './addon.ts';
 
 export interface NativePageCache {
   /** Transcoders that use the cache keep it open until they close. */
@@ -24,12 +24,12 @@ export interface RelayAddon {
 
 /** The descriptors of two connected sockets, which the caller closes. Throws `ERR_DWCP_NATIVE` with an errno. */
 export function socketPair(): [number, number] {
-  return coded(() => addon.socketPair());
+  return callNative(() => addon.socketPair());
 }
 
 /** Opens the relay's page cache in `directory`. Throws `ERR_DWCP_NATIVE` with an errno. */
 export function openPageCache(directory: string, bytesMax: number): NativePageCache {
-  return coded(() => new addon.PageCache(directory, bytesMax));
+  return callNative(() => new addon.PageCache(directory, bytesMax));
 }
 
 /**
@@ -42,5 +42,5 @@ export function startTranscoder(
   cache: NativePageCache | null,
   onBroken: (reason: string) => void,
 ): Transcoder {
-  return coded(() => new addon.Transcoder(readFd, writeFd, cache, onBroken));
+  return callNative(() => new addon.Transcoder(readFd, writeFd, cache, onBroken));
 }

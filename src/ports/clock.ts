@@ -10,7 +10,7 @@ export interface Clock {
    * Until it is cancelled, calls `look` when the process may have been paused, before the timers
    * that became due meanwhile. It must be cheap, because it may be called very often.
    */
-  onResume?(look: () => void): Timer;
+  onResume?(callback: () => void): Timer;
 }
 
 /** A timer that has been set. */

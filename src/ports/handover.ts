@@ -10,7 +10,7 @@
 import type { Completion } from '../util/errors.ts';
 import type { DiskDescription } from './guest-description.ts';
 
-export interface HandoverTerms {
+export interface HandoverParameters {
   readonly launchJson?: string;
   /** The disks that are copied, and so are not handed over. */
   readonly disks?: readonly DiskDescription[];
@@ -35,9 +35,9 @@ export interface StorageHandover {
   /** False if `acquire` has nothing to do. */
   readonly mustAcquire: boolean;
   /** Fails if the storage cannot be handed over without losing writes. Changes nothing. */
-  check(terms: HandoverTerms, done: Completion<void>): void;
+  check(parameters: HandoverParameters, done: Completion<void>): void;
   /** Checks again, and does the slow work while the VM still runs. */
-  prepare(terms: HandoverTerms, done: Completion<void>): void;
+  prepare(parameters: HandoverParameters, done: Completion<void>): void;
   /** Gives up the image locks that a paused QEMU took back when its stream broke. Needs QEMU 10. */
   unlock(): void;
   /** Starts writing cached data out, to shorten `flush`, which reports any error. */

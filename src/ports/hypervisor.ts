@@ -36,7 +36,7 @@ import type {
   StreamDestinationOptions,
   StreamSourceOptions,
 } from './vmm/stream.ts';
-import type { Remarks } from './warnings.ts';
+import type { MigrationWarnings } from './warnings.ts';
 
 export interface Hypervisor {
   readonly kind: GuestKind;
@@ -55,7 +55,7 @@ export interface Hypervisor {
   /** A dry run of `prepareIncoming`, which leaves nothing behind. The simulated QEMU omits it. */
   checkIncoming?(
     description: GuestDescription,
-    done: Completion<Remarks | null>,
+    done: Completion<MigrationWarnings | null>,
     mayPostcopy?: boolean,
   ): void;
   /**
@@ -99,7 +99,7 @@ export interface Guest extends Partial<PostcopyGuest> {
   /** Absent for kinds of VM without disks. */
   readonly handover?: StorageHandover;
   /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
-  describe?(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void;
+  describe?(options: MigrationRequestOptions, done: Completion<GuestDescription>): void;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
   /** After the exit. Null if that cannot be told; absent for kinds of VM that never shut down. */
@@ -351,7 +351,7 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   /** What this host has to tell the operator so far. */
-  readonly remarks?: Remarks | null;
+  readonly remarks?: MigrationWarnings | null;
   /**
    * True if, after an agent restart, a replacement process can take over the memory received so
    * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.

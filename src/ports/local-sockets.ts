@@ -5,13 +5,15 @@
 import type { Completion } from '../util/errors.ts';
 
 /** A unix socket's path, or a TCP port of this host. */
-export type Place = { readonly path: string } | { readonly host: string; readonly port: number };
+export type SocketAddress =
+  | { readonly path: string }
+  | { readonly host: string; readonly port: number };
 
 /**
  * Inspects a piece of a connection's data, which is held back until `pass` is called: with null to
  * forward it, or with a reason to break the connection.
  */
-export type Look = (piece: Uint8Array, pass: (objection: string | null) => void) => void;
+export type DataInspector = (piece: Uint8Array, pass: (objection: string | null) => void) => void;
 
 export interface LocalConnection {
   /** The connection's descriptor, which a transfer duplicates; -1 once it is closed or broken. */
@@ -19,13 +21,17 @@ export interface LocalConnection {
   /**
    * If set, all of the local program's output must pass this check before it is sent to the peer.
    */
-  readonly gate?: Look;
+  readonly gate?: DataInspector;
   /**
    * Routes one direction of the connection through `look`, and returns the descriptor that replaces
    * `fd` for that direction. `onEnd` gets null once end-of-file was forwarded, or a reason when the
    * direction breaks.
    */
-  tap(way: 'fromProgram' | 'toProgram', look: Look, onEnd: (reason: string | null) => void): number;
+  tap(
+    direction: 'fromProgram' | 'toProgram',
+    inspect: DataInspector,
+    onEnd: (reason: string | null) => void,
+  ): number;
   /**
    * Starts a transcoder, which encodes the program's output and decodes its input. It reads from
    * `readFd`, which is `fd` or a result of `tap`. From then on only the transcoder's `fd` may be
@@ -72,9 +78,9 @@ export interface LocalSockets {
    * stale Unix socket at the same path is replaced.
    */
   listen(
-    place: Place,
+    place: SocketAddress,
     onConnection: (connection: LocalConnection) => void,
     done: Completion<{ close(): void }>,
   ): void;
-  dial(place: Place, done: Completion<LocalConnection>): void;
+  dial(place: SocketAddress, done: Completion<LocalConnection>): void;
 }

@@ -178,7 +178,13 @@ export interface PlanGoal {
   readonly disks?: DiskPolicy | undefined;
 }
 
-export const MOVE_STATES = ['waiting', 'moving', 'moved', 'failed', 'stopped'] as const;
+export const PLANNED_MIGRATION_STATES = [
+  'waiting',
+  'moving',
+  'moved',
+  'failed',
+  'stopped',
+] as const;
 
 /** One migration of a plan. */
 export interface PlannedMove {
@@ -186,7 +192,7 @@ export interface PlannedMove {
   readonly from: string;
   readonly to: string;
   readonly memoryBytes: number;
-  readonly state: (typeof MOVE_STATES)[number];
+  readonly state: (typeof PLANNED_MIGRATION_STATES)[number];
   /**
    * Why the migration could not be checked, failed, was queued again or got another destination,
    * with what to do about it.

@@ -178,7 +178,7 @@ export interface BulkLink {
    * that both sides support zero-copy writes from region to region. Such writes also need an
    * unencrypted link and a transfer that allows them at both ends.
    */
-  setRdma(wish: RdmaPolicy, why: string, isZeroCopy?: boolean): void;
+  setRdma(policy: RdmaPolicy, why: string, isZeroCopy?: boolean): void;
   /** Limits the total bandwidth of all that this link sends, at once; 0 is unlimited. */
   setMaxBandwidth(bytesPerSec: number): void;
   /** Sets the encoding from the next chunk on. Chunks already built stay unchanged. The initial policy is `raw`. */

@@ -5,7 +5,7 @@
 
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
-import type { Content } from './file-content.ts';
+import type { FileFingerprint } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeHost } from './volumes.ts';
@@ -141,7 +141,7 @@ export interface FenceDevice {
 /** A backing file of a defined VM, as it was on the host that defined the VM. */
 export interface Template {
   readonly file: string;
-  readonly content: Content;
+  readonly content: FileFingerprint;
 }
 
 /** The host services that starting a VM and failover need. */

@@ -60,7 +60,7 @@ export interface VolumeHost {
    * A cheaper look than `find`, for a regular file. True if the path still leads to `localId`, and
    * the probe, unless it is null, is still valid. False tells nothing.
    */
-  isUnchanged?(file: string, known: KnownFile, done: Completion<boolean>): void;
+  isUnchanged?(file: string, knownFile: KnownFile, done: Completion<boolean>): void;
   /** Durably adds a new token beside the file. The volume itself is never written. */
   writeProbe(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
   sample(file: string, depth: SampleDepth, done: Completion<Samples | null>): void;

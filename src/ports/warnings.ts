@@ -1,5 +1,5 @@
 /** What the two hosts of a migration tell the operator, beyond success or failure. */
-export interface Remarks {
+export interface MigrationWarnings {
   /** What the VM has at its source, and does not have in the same way at its destination. */
   readonly warnings: readonly string[];
   /** Facts about the VM at its destination, such as its VNC display. */

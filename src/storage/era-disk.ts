@@ -9,7 +9,7 @@ import type { EngineName } from '../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../util/steps.ts';
 
-const FOLDER = 'log/';
+const DIRECTORY = 'log/';
 
 /**
  * Opens the files of one era (a period with one consensus engine and one log), and removes older
@@ -21,18 +21,20 @@ export function openEraDisk(
   engine: EngineName,
   done: Completion<Disk>,
 ): void {
-  if (era === 1) return openFirst(disk, engine, done);
-  runPlainSteps(openLater(disk, era), done);
+  if (era === 1) return openFirstEraDisk(disk, engine, done);
+  runPlainSteps(openLaterEraDisk(disk, era), done);
 }
 
-function* openLater(disk: Disk, era: number): Steps<Disk> {
-  const files = yield* call<readonly DiskFile[]>((done) => disk.list(FOLDER, done));
-  const old = files.filter(({ name }) => Number.parseInt(name.slice(FOLDER.length), 10) < era - 1);
+function* openLaterEraDisk(disk: Disk, era: number): Steps<Disk> {
+  const files = yield* call<readonly DiskFile[]>((done) => disk.list(DIRECTORY, done));
+  const old = files.filter(
+    ({ name }) => Number.parseInt(name.slice(DIRECTORY.length), 10) < era - 1,
+  );
   yield* callEach(old, ({ name }, done) => disk.remove(name, done));
-  return within(disk, `${FOLDER}${era}.`);
+  return prefixedDisk(disk, `${DIRECTORY}${era}.`);
 }
 
-function within(disk: Disk, prefix: string): Disk {
+function prefixedDisk(disk: Disk, prefix: string): Disk {
   const outer = (name: string): string => prefix + name.replace('/', '.');
   const inner = ({ name, size }: DiskFile): DiskFile => ({
     name: name.slice(prefix.length).replace('.', '/'),
@@ -47,8 +49,8 @@ function within(disk: Disk, prefix: string): Disk {
     remove: (name, done) => disk.remove(outer(name), done),
     syncDir: (done) => disk.syncDir(done),
     list: (start, done) =>
-      disk.list(outer(start), (listed) =>
-        done(listed.ok ? succeeded(listed.value.map(inner)) : listed),
+      disk.list(outer(start), (listing) =>
+        done(listing.ok ? succeeded(listing.value.map(inner)) : listing),
       ),
   };
 }
@@ -57,11 +59,11 @@ function within(disk: Disk, prefix: string): Disk {
  * Opens the cluster's first log. Refuses a data directory that was bootstrapped with the other
  * consensus engine, because the host would start with an empty log and know no VM.
  */
-function openFirst(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
+function openFirstEraDisk(disk: Disk, engine: EngineName, done: Completion<Disk>): void {
   const other = engine === 'raft' ? 'pbft' : 'raft';
-  disk.list(`${other}/`, (listed) => {
-    if (!listed.ok) return done(listed);
-    if (listed.value.length === 0) return done(succeeded(disk));
+  disk.list(`${other}/`, (listing) => {
+    if (!listing.ok) return done(listing);
+    if (listing.value.length === 0) return done(succeeded(disk));
     const what = `the agent cannot start: this data directory was created for a cluster with consensus "${other}", but the configuration selects the consensus protocol "${engine}"`;
     const hint = `Set group.consensus to ${other}. To switch a running cluster, use: dwcp group consensus ${engine}`;
     done(failed(new DwcpError('ERR_DWCP_CONFIG', what, { hint })));

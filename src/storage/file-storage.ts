@@ -4,7 +4,7 @@
  */
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import type { Completion } from '../util/errors.ts';
-import { promised } from '../util/promised.ts';
+import { toPromise } from '../util/promised.ts';
 import { type DataDirectoryLock, lockDataDirectory } from './data-directory-lock.ts';
 import { NodeDisk } from './node-disk.ts';
 import { DiskStorage } from './records.ts';
@@ -27,7 +27,7 @@ export class FileStorage implements Storage {
     const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
     const records = new DiskStorage(disk);
     try {
-      await promised<void>((done) => records.tidy(done));
+      await toPromise<void>((done) => records.tidy(done));
     } catch (error) {
       await lock.release();
       throw error;

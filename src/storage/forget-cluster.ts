@@ -13,9 +13,17 @@ import { DiskStorage } from './records.ts';
  * The directory's id goes first. Without it the cluster refuses this host's vote, so a half-moved
  * log is never used.
  */
-const FORGOTTEN = ['owner/directory', 'owner/', 'era/', 'off/', 'raft/', 'pbft/', 'log/'];
+const CLUSTER_FILE_PREFIXES = [
+  'owner/directory',
+  'owner/',
+  'era/',
+  'off/',
+  'raft/',
+  'pbft/',
+  'log/',
+];
 /** The files are kept here until the next time, in case they were the cluster's last log. */
-const FORMER = 'former/';
+const FORMER_CLUSTER_DIRECTORY = 'former/';
 
 /** A copy of what the host knew of its cluster, in which its running VMs got their epochs. */
 export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
@@ -28,17 +36,20 @@ function* forget(disk: Disk, rejoinKey: string): Steps<void> {
   const storage = new DiskStorage(disk);
   yield* call((done) => storage.put(rejoinKey, new TextEncoder().encode('{}'), done));
   // A damaged record may be the very reason for the rejoin.
-  const listed = yield* tryCall<readonly StoredRecord[]>((done) =>
+  const listing = yield* tryCall<readonly StoredRecord[]>((done) =>
     storage.list('owner/cluster', done),
   );
-  const [known] = listed.ok ? listed.value : [];
+  const [known] = listing.ok ? listing.value : [];
   if (known !== undefined)
     yield* call((done) => storage.put(FORMER_CLUSTER_KEY, known.value, done));
-  for (const prefix of FORGOTTEN) {
+  for (const prefix of CLUSTER_FILE_PREFIXES) {
     for (const { name } of yield* call<readonly DiskFile[]>((done) => disk.list(prefix, done))) {
       if (name === rejoinKey || name === FORMER_CLUSTER_KEY) continue;
       if (prefix === 'off/') yield* call((done) => disk.remove(name, done));
-      else yield* call((done) => disk.rename(name, FORMER + name.replace('/', '.'), done));
+      else
+        yield* call((done) =>
+          disk.rename(name, FORMER_CLUSTER_DIRECTORY + name.replace('/', '.'), done),
+        );
     }
     yield* call((done) => disk.syncDir(done));
   }

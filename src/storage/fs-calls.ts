@@ -4,13 +4,13 @@ import { join } from 'node:path';
 import type { DiskFile } from '../ports/disk.ts';
 import { codeOf } from './storage-error.ts';
 
-export type Answer<T> = (error: Error | null, value: T) => void;
+export type FsCallback<T> = (error: Error | null, value: T) => void;
 
 export function readFully(
   fd: number,
   offset: number,
   length: number,
-  answer: Answer<Uint8Array>,
+  answer: FsCallback<Uint8Array>,
 ): void {
   const bytes = new Uint8Array(length);
   const next = (at: number): void => {
@@ -48,12 +48,12 @@ export function syncDirectory(path: string, answer: (error: Error | null) => voi
   });
 }
 
-export function listFolder(
+export function listDirectory(
   root: string,
-  folder: string,
-  answer: (error: Error | null, files: readonly DiskFile[], folders: readonly string[]) => void,
+  directory: string,
+  answer: (error: Error | null, files: readonly DiskFile[], directories: readonly string[]) => void,
 ): void {
-  fs.readdir(join(root, folder), { withFileTypes: true }, (error, entries) => {
+  fs.readdir(join(root, directory), { withFileTypes: true }, (error, entries) => {
     if (error) return answer(codeOf(error) === 'ENOENT' ? null : error, [], []);
     const files: DiskFile[] = [];
     const names = entries.filter((entry) => entry.isFile()).map(({ name }) => name);
@@ -63,9 +63,9 @@ export function listFolder(
         const below = entries.filter((entry) => entry.isDirectory()).map((entry) => entry.name);
         return answer(null, files, below);
       }
-      fs.stat(join(root, folder, name), (failure, stats) => {
+      fs.stat(join(root, directory, name), (failure, stats) => {
         if (failure && codeOf(failure) !== 'ENOENT') return answer(failure, [], []);
-        const full = folder === '.' ? name : `${folder}/${name}`;
+        const full = directory === '.' ? name : `${directory}/${name}`;
         if (!failure) files.push({ name: full, size: stats.size });
         next();
       });

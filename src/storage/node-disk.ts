@@ -11,7 +11,13 @@ import { dirname, join } from 'node:path';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { type Answer, listFolder, readFully, syncDirectory, writeFully } from './fs-calls.ts';
+import {
+  type FsCallback,
+  listDirectory,
+  readFully,
+  syncDirectory,
+  writeFully,
+} from './fs-calls.ts';
 import { codeOf, storageError } from './storage-error.ts';
 
 const NAME = /^(?!\.{1,2}(?:\/|$))[A-Za-z0-9._~-]+(?:\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+)?$/u;
@@ -20,7 +26,7 @@ const OPEN_FILES_MAX = 64;
  * A read longer than this first checks the file's size, to avoid allocating a large buffer for
  * bytes that do not exist.
  */
-const READ_BLINDLY_BYTES = 64 * 1024;
+const READ_WITHOUT_STAT_BYTES_MAX = 64 * 1024;
 
 /** A queued write, with which the next `fdatasync` of the same file may be merged. */
 interface WaitingWrite {
@@ -39,15 +45,15 @@ export class NodeDisk implements Disk {
   /** Open descriptors, least recently used first. */
   readonly #files = new Map<string, number>();
   /** Second descriptors for the same files, opened with `O_DSYNC`. */
-  readonly #durable = new Map<string, number>();
+  readonly #dsyncDescriptors = new Map<string, number>();
   /** Files that this process has synced since their last change. */
-  readonly #synced = new Set<string>();
+  readonly #syncedFiles = new Set<string>();
   /** Directories whose names changed since they were last synced. */
-  readonly #changed = new Set<string>();
+  readonly #changedDirectories = new Set<string>();
   readonly #queue: ((next: () => void) => void)[] = [];
   /** The last queued operation, if that is a write. */
   #lastWrite: WaitingWrite | null = null;
-  #busy = false;
+  #isBusy = false;
   #isClosed = false;
 
   /** `root` and its parents are made when something is first written. */
@@ -57,11 +63,11 @@ export class NodeDisk implements Disk {
   }
 
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void {
-    this.#ask<Uint8Array>(name, done, (answer) => {
+    this.#enqueue<Uint8Array>(name, done, (answer) => {
       this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
         if (error !== null && codeOf(error) === 'ENOENT') return answer(null, new Uint8Array());
         if (error !== null) return answer(error, new Uint8Array());
-        if (length <= READ_BLINDLY_BYTES) return readFully(fd, offset, length, answer);
+        if (length <= READ_WITHOUT_STAT_BYTES_MAX) return readFully(fd, offset, length, answer);
         fs.fstat(fd, (failure, stats) => {
           if (failure) return answer(failure, new Uint8Array());
           readFully(fd, offset, Math.max(0, Math.min(length, stats.size - offset)), answer);
@@ -76,10 +82,10 @@ export class NodeDisk implements Disk {
       done(outcome);
       waiting.sync?.(outcome);
     };
-    this.#ask<void>(name, finish, (answer) => {
+    this.#enqueue<void>(name, finish, (answer) => {
       if (this.#lastWrite === waiting) this.#lastWrite = null;
       if (waiting.sync === null) return this.#write(name, offset, bytes, answer);
-      if (this.#synced.has(name)) return this.#writeDurably(name, offset, bytes, answer);
+      if (this.#syncedFiles.has(name)) return this.#writeDurably(name, offset, bytes, answer);
       this.#write(name, offset, bytes, (error) => {
         if (error !== null) return answer(error);
         this.#sync(name, answer);
@@ -89,15 +95,15 @@ export class NodeDisk implements Disk {
   }
 
   truncate(name: string, length: number, done: Completion<void>): void {
-    this.#ask<void>(name, done, (answer) => {
+    this.#enqueue<void>(name, done, (answer) => {
       // Every record begins as a new, empty file. This makes it in one trip instead of three.
       if (length === 0 && !this.#files.has(name)) {
-        this.#synced.delete(name);
+        this.#syncedFiles.delete(name);
         return this.#create(name, fs.constants.O_TRUNC, (error) => answer(error));
       }
-      this.#toWrite(name, (error, fd) => {
+      this.#openForWrite(name, (error, fd) => {
         if (error !== null) return answer(error);
-        this.#synced.delete(name);
+        this.#syncedFiles.delete(name);
         fs.ftruncate(fd, length, answer);
       });
     });
@@ -108,17 +114,17 @@ export class NodeDisk implements Disk {
     if (write?.name === name) {
       write.sync = done;
       this.#lastWrite = null;
-    } else this.#ask<void>(name, done, (answer) => this.#sync(name, answer));
+    } else this.#enqueue<void>(name, done, (answer) => this.#sync(name, answer));
   }
 
   rename(from: string, to: string, done: Completion<void>): void {
     assertName(from);
-    this.#ask<void>(to, done, (answer) => {
-      const move = (then: Answer<void>): void =>
+    this.#enqueue<void>(to, done, (answer) => {
+      const rename = (then: FsCallback<void>): void =>
         fs.rename(this.#path(from), this.#path(to), then as fs.NoParamCallback);
-      this.#inFolder(to, move, (error) => {
+      this.#withParentDirectory(to, rename, (error) => {
         if (error !== null) return answer(error);
-        this.#changed.add(dirname(from)).add(dirname(to));
+        this.#changedDirectories.add(dirname(from)).add(dirname(to));
         const fd = this.#files.get(from);
         this.#files.delete(from);
         this.#forget(from, () => {
@@ -132,11 +138,11 @@ export class NodeDisk implements Disk {
   }
 
   remove(name: string, done: Completion<void>): void {
-    this.#ask<void>(name, done, (answer) => {
+    this.#enqueue<void>(name, done, (answer) => {
       this.#forget(name, () => {
         fs.unlink(this.#path(name), (error) => {
           if (error !== null && codeOf(error) !== 'ENOENT') return answer(error);
-          if (error === null) this.#changed.add(dirname(name));
+          if (error === null) this.#changedDirectories.add(dirname(name));
           answer(null);
         });
       });
@@ -144,14 +150,14 @@ export class NodeDisk implements Disk {
   }
 
   syncDir(done: Completion<void>): void {
-    this.#ask<void>(null, done, (answer) => {
-      const folders = [...this.#changed];
+    this.#enqueue<void>(null, done, (answer) => {
+      const directories = [...this.#changedDirectories];
       const next = (): void => {
-        const folder = folders.pop();
-        if (folder === undefined) return answer(null);
-        syncDirectory(join(this.#root, folder), (error) => {
+        const directory = directories.pop();
+        if (directory === undefined) return answer(null);
+        syncDirectory(join(this.#root, directory), (error) => {
           if (error !== null) return answer(error);
-          this.#changed.delete(folder);
+          this.#changedDirectories.delete(directory);
           next();
         });
       };
@@ -160,20 +166,20 @@ export class NodeDisk implements Disk {
   }
 
   list(prefix: string, done: Completion<readonly DiskFile[]>): void {
-    const folder = prefix.includes('/') ? prefix.slice(0, prefix.indexOf('/')) : null;
-    this.#ask<readonly DiskFile[]>(null, done, (answer) => {
+    const directory = prefix.includes('/') ? prefix.slice(0, prefix.indexOf('/')) : null;
+    this.#enqueue<readonly DiskFile[]>(null, done, (answer) => {
       const found: DiskFile[] = [];
-      const folders = folder === null ? ['.'] : [folder];
+      const directories = directory === null ? ['.'] : [directory];
       const next = (): void => {
-        const at = folders.shift();
+        const at = directories.shift();
         if (at === undefined) return answer(null, found.sort(byName));
-        listFolder(this.#root, at, (error, files, below) => {
+        listDirectory(this.#root, at, (error, files, below) => {
           if (error !== null) return answer(error, []);
           for (const file of files) if (file.name.startsWith(prefix)) found.push(file);
           // Have the next `syncDir` sync this directory, because an earlier process may have
           // created these files and been killed before it synced the directory.
-          if (files.length > 0) this.#changed.add(at);
-          if (at === '.') folders.push(...below);
+          if (files.length > 0) this.#changedDirectories.add(at);
+          if (at === '.') directories.push(...below);
           next();
         });
       };
@@ -183,10 +189,10 @@ export class NodeDisk implements Disk {
 
   /** Closes every descriptor after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
-    this.#ask<void>(null, done, (answer) => {
+    this.#enqueue<void>(null, done, (answer) => {
       this.#isClosed = true;
       const next = (): void => {
-        const [name] = this.#files.size > 0 ? this.#files.keys() : this.#durable.keys();
+        const [name] = this.#files.size > 0 ? this.#files.keys() : this.#dsyncDescriptors.keys();
         if (name === undefined) return answer(null);
         this.#forget(name, next);
       };
@@ -206,9 +212,9 @@ export class NodeDisk implements Disk {
     bytes: Uint8Array,
     answer: (error: Error | null) => void,
   ): void {
-    this.#toWrite(name, (error, fd) => {
+    this.#openForWrite(name, (error, fd) => {
       if (error !== null) return answer(error);
-      this.#synced.delete(name);
+      this.#syncedFiles.delete(name);
       writeFully(fd, offset, bytes, 0, answer);
     });
   }
@@ -216,9 +222,9 @@ export class NodeDisk implements Disk {
   #sync(name: string, answer: (error: Error | null) => void): void {
     this.#withFile(name, fs.constants.O_RDWR, (error, fd) => {
       if (error !== null) return answer(codeOf(error) === 'ENOENT' ? null : error);
-      this.#synced.delete(name);
+      this.#syncedFiles.delete(name);
       fs.fdatasync(fd, (failure) => {
-        if (failure === null) this.#synced.add(name);
+        if (failure === null) this.#syncedFiles.add(name);
         answer(failure);
       });
     });
@@ -231,35 +237,35 @@ export class NodeDisk implements Disk {
     answer: (error: Error | null) => void,
   ): void {
     const finish = (error: Error | null): void => {
-      if (error !== null) this.#synced.delete(name);
+      if (error !== null) this.#syncedFiles.delete(name);
       answer(error);
     };
-    const known = this.#durable.get(name);
+    const known = this.#dsyncDescriptors.get(name);
     if (known !== undefined) return writeFully(known, offset, bytes, 0, finish);
     fs.open(this.#path(name), fs.constants.O_RDWR | fs.constants.O_DSYNC, (error, fd) => {
       if (error) return finish(error);
-      this.#durable.set(name, fd);
+      this.#dsyncDescriptors.set(name, fd);
       writeFully(fd, offset, bytes, 0, finish);
     });
   }
 
-  #toWrite(name: string, answer: Answer<number>): void {
+  #openForWrite(name: string, answer: FsCallback<number>): void {
     this.#withFile(name, fs.constants.O_RDWR, (missing, found) => {
       if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, found);
       this.#create(name, 0, answer);
     });
   }
 
-  #create(name: string, flags: number, answer: Answer<number>): void {
-    const create = (then: Answer<number>): void =>
+  #create(name: string, flags: number, answer: FsCallback<number>): void {
+    const create = (then: FsCallback<number>): void =>
       this.#withFile(name, fs.constants.O_RDWR | fs.constants.O_CREAT | flags, then);
-    this.#inFolder(name, create, (error, fd) => {
-      if (error === null) this.#changed.add(dirname(name));
+    this.#withParentDirectory(name, create, (error, fd) => {
+      if (error === null) this.#changedDirectories.add(dirname(name));
       answer(error, fd);
     });
   }
 
-  #used(name: string): number | null {
+  #touchDescriptor(name: string): number | null {
     const fd = this.#files.get(name);
     if (fd === undefined) return null;
     this.#files.delete(name);
@@ -267,8 +273,8 @@ export class NodeDisk implements Disk {
     return fd;
   }
 
-  #withFile(name: string, flags: number, answer: Answer<number>): void {
-    const known = this.#used(name);
+  #withFile(name: string, flags: number, answer: FsCallback<number>): void {
+    const known = this.#touchDescriptor(name);
     if (known !== null) return answer(null, known);
     fs.open(this.#path(name), flags, 0o600, (error, fd) => {
       if (error) return answer(error, -1);
@@ -278,36 +284,44 @@ export class NodeDisk implements Disk {
   }
 
   #trim(then: () => void): void {
-    const isFull = this.#files.size + this.#durable.size > this.#openFilesMax;
-    const [oldest] = this.#files.size > 0 ? this.#files.keys() : this.#durable.keys();
+    const isFull = this.#files.size + this.#dsyncDescriptors.size > this.#openFilesMax;
+    const [oldest] = this.#files.size > 0 ? this.#files.keys() : this.#dsyncDescriptors.keys();
     if (oldest === undefined || !isFull) return then();
     this.#forget(oldest, () => this.#trim(then));
   }
 
   #forget(name: string, then: () => void): void {
-    this.#synced.delete(name);
-    const kept = this.#files.has(name) ? this.#files : this.#durable;
-    const fd = kept.get(name);
+    this.#syncedFiles.delete(name);
+    const descriptors = this.#files.has(name) ? this.#files : this.#dsyncDescriptors;
+    const fd = descriptors.get(name);
     if (fd === undefined) return then();
-    kept.delete(name);
+    descriptors.delete(name);
     // An error of `close` is ignored: the descriptor is gone, and durable data was synced before.
     fs.close(fd, () => this.#forget(name, then));
   }
 
   /** Runs `work`, and again if the directory of `name` had to be made first. */
-  #inFolder<T>(name: string, work: (answer: Answer<T>) => void, answer: Answer<T>): void {
-    const folder = dirname(name);
+  #withParentDirectory<T>(
+    name: string,
+    work: (answer: FsCallback<T>) => void,
+    answer: FsCallback<T>,
+  ): void {
+    const directory = dirname(name);
     work((missing, value) => {
       if (missing === null || codeOf(missing) !== 'ENOENT') return answer(missing, value);
-      fs.mkdir(join(this.#root, folder), { recursive: true, mode: 0o700 }, (error, made) => {
-        if (error) return answer(error, value);
-        if (made !== undefined && folder !== '.') this.#changed.add('.');
-        work(answer);
-      });
+      fs.mkdir(
+        join(this.#root, directory),
+        { recursive: true, mode: 0o700 },
+        (error, createdPath) => {
+          if (error) return answer(error, value);
+          if (createdPath !== undefined && directory !== '.') this.#changedDirectories.add('.');
+          work(answer);
+        },
+      );
     });
   }
 
-  #ask<T>(
+  #enqueue<T>(
     name: string | null,
     done: Completion<T>,
     work: (answer: (error: Error | null, ...value: T extends void ? [] : [T]) => void) => void,
@@ -330,14 +344,14 @@ export class NodeDisk implements Disk {
         this.#trim(next);
       });
     });
-    if (this.#busy) return;
-    this.#busy = true;
+    if (this.#isBusy) return;
+    this.#isBusy = true;
     process.nextTick(this.#run);
   }
 
   readonly #run = (): void => {
     const work = this.#queue.shift();
-    if (work === undefined) this.#busy = false;
+    if (work === undefined) this.#isBusy = false;
     else work(this.#run);
   };
 }

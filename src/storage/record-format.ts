@@ -32,7 +32,7 @@ export function encodeRecord(key: string, value: Uint8Array): Uint8Array {
 
 export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
   const end = file.subarray(0, HEADER_BYTES_MAX).indexOf(0x0a);
-  const [magic, sum, length, ...words] = new TextDecoder()
+  const [magic, sum, length, ...keyParts] = new TextDecoder()
     .decode(file.subarray(0, Math.max(end, 0)))
     .split(' ');
   const value = file.subarray(end + 1);
@@ -42,7 +42,7 @@ export function decodeRecord(key: string, file: Uint8Array): Uint8Array {
     magic === MAGIC &&
     sum === crc.toString(16).padStart(8, '0') &&
     length === String(value.length) &&
-    words.join(' ') === key;
+    keyParts.join(' ') === key;
   if (!isGood) {
     throw new DwcpError(
       'ERR_DWCP_CORRUPT',

@@ -17,7 +17,7 @@ const TEMPORARY_SUFFIX = '.tmp~';
 export class DiskStorage implements Storage {
   readonly #disk: Disk;
   readonly #queue: ((next: () => void) => void)[] = [];
-  #busy = false;
+  #isBusy = false;
   #isClosed = false;
 
   constructor(disk: Disk) {
@@ -44,7 +44,7 @@ export class DiskStorage implements Storage {
 
   /** Completes after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
-    this.#inOrder<void>(done, (answer) => this.#look(() => answer(succeeded(undefined))));
+    this.#inOrder<void>(done, (answer) => this.#emptyRead(() => answer(succeeded(undefined))));
     this.#isClosed = true;
   }
 
@@ -92,7 +92,7 @@ export class DiskStorage implements Storage {
         next();
       };
       if (!isClosed) return work(answer);
-      this.#look(() =>
+      this.#emptyRead(() =>
         answer(
           failed(
             new DwcpError(
@@ -104,19 +104,19 @@ export class DiskStorage implements Storage {
         ),
       );
     });
-    if (this.#busy) return;
-    this.#busy = true;
+    if (this.#isBusy) return;
+    this.#isBusy = true;
     this.#next();
   }
 
   /** Performs an empty read, so that `then` is never called synchronously. */
-  #look(then: () => void): void {
+  #emptyRead(then: () => void): void {
     this.#disk.readAt('nothing', 0, 0, then);
   }
 
   #next(): void {
     const work = this.#queue.shift();
-    if (work === undefined) this.#busy = false;
+    if (work === undefined) this.#isBusy = false;
     else work(() => this.#next());
   }
 }

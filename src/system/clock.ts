@@ -1,6 +1,6 @@
 import { uptime } from 'node:os';
 import type { Clock, Timer } from '../ports/clock.ts';
-import { countingSleep } from './sleep-time.ts';
+import { clockIncludingSuspend } from './sleep-time.ts';
 
 /** The longest delay that `setTimeout` supports. With a longer one it fires at once. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
@@ -12,7 +12,7 @@ const MAX_DELAY_MS = 2 ** 31 - 1;
 export function systemClock(): Clock {
   // Counts from the start of the process, like `untilBeatMs`.
   const originNs = process.hrtime.bigint() - BigInt(Math.round(performance.now() * 1e6));
-  const nowUs = countingSleep({
+  const nowUs = clockIncludingSuspend({
     awakeUs: () => Number((process.hrtime.bigint() - originNs) / 1000n),
     wallUs: () => Date.now() * 1000,
     sinceBootUs: () => Math.round(uptime() * 1e6),
@@ -29,10 +29,10 @@ export function systemClock(): Clock {
  * An unreferenced immediate does not keep the event loop from sleeping. It runs whenever the loop
  * wakes up, between I/O and the timers.
  */
-function afterEachPoll(look: () => void): Timer {
+function afterEachPoll(callback: () => void): Timer {
   const run = (): void => {
     handle = setImmediate(run).unref();
-    look();
+    callback();
   };
   let handle = setImmediate(run).unref();
   return { cancel: () => clearImmediate(handle) };

@@ -45,13 +45,13 @@ export function ed25519({ privateKey, publicKeys }: GroupKeys): Signatures {
     },
     verify: (checks, done) => {
       const valid = checks.map(() => false);
-      let left = checks.length;
-      if (left === 0) setImmediate(done, succeeded(valid));
+      let pendingCount = checks.length;
+      if (pendingCount === 0) setImmediate(done, succeeded(valid));
       for (const [at, { member, statement, signature }] of checks.entries()) {
         const answer = (isValid: boolean): void => {
           valid[at] = isValid;
-          left -= 1;
-          if (left === 0) done(succeeded(valid));
+          pendingCount -= 1;
+          if (pendingCount === 0) done(succeeded(valid));
         };
         const key = keys[member - 1];
         if (key === undefined) setImmediate(answer, false);

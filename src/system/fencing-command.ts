@@ -7,7 +7,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts
 type Kill = () => void;
 
 interface Program {
-  readonly words: readonly string[];
+  readonly argv: readonly string[];
   readonly input?: string;
   /** Texts that must not reach a log, even if the program prints them. */
   readonly secrets?: readonly string[];
@@ -16,7 +16,7 @@ interface Program {
 }
 
 const OUTPUT_MAX = 65_536;
-const COMPLAINT_MAX = 500;
+const ERROR_TEXT_LENGTH_MAX = 500;
 /** What a fence agent's `status` exits with if the host is off. */
 const STATUS_OFF = 2;
 const SECRET_OPTION = /pass|secret|token|key|community|kg/i;
@@ -31,7 +31,7 @@ export function runFencingCommand(
   host: string,
   done: Completion<void>,
 ): Kill {
-  return run({ words: command.map((arg) => arg.replaceAll('@HOST@', host)), status: 0 }, done);
+  return run({ argv: command.map((arg) => arg.replaceAll('@HOST@', host)), status: 0 }, done);
 }
 
 /** Succeeds only if the device then also reports the host as off. */
@@ -59,7 +59,7 @@ function agentCall({ agent, ...options }: FenceDevice, action: string, status: n
   const line = (name: string, value: unknown): string =>
     `${name}=${typeof value === 'boolean' ? Number(value) : value}\n`;
   return {
-    words: [agent],
+    argv: [agent],
     input: pairs.map(([name, value]) => line(name, value)).join(''),
     secrets: pairs.flatMap(([name, value]) =>
       SECRET_OPTION.test(name) && value !== '' ? String(value) : [],
@@ -68,8 +68,8 @@ function agentCall({ agent, ...options }: FenceDevice, action: string, status: n
   };
 }
 
-function run({ words, input = '', secrets = [], status }: Program, done: Completion<void>): Kill {
-  const [program = '', ...args] = words;
+function run({ argv, input = '', secrets = [], status }: Program, done: Completion<void>): Kill {
+  const [program = '', ...args] = argv;
   let output = '';
   let hasEnded = false;
   let pid: number | undefined;
@@ -79,7 +79,9 @@ function run({ words, input = '', secrets = [], status }: Program, done: Complet
     hasEnded = true;
     dismissGuard();
     const complaint = secrets.reduce((text, secret) => text.replaceAll(secret, '***'), output);
-    const what = [problem, complaint.trim().slice(-COMPLAINT_MAX)].filter(Boolean).join(': ');
+    const what = [problem, complaint.trim().slice(-ERROR_TEXT_LENGTH_MAX)]
+      .filter(Boolean)
+      .join(': ');
     queueMicrotask(() => done(problem === null ? succeeded(undefined) : failure(what)));
   };
   const kill = (problem: string): void => {

@@ -12,15 +12,16 @@ const FREE_MEMORY_CACHE_MS = 10_000;
  * Returns a function that reads the host's current figures. Versions are read only once, because an
  * upgrade replaces the package's files while the old agent still runs.
  */
-export function hostFigures(roomBytes: () => number): () => HostFigures {
+export function hostFigures(freeMemoryBytes: () => number): () => HostFigures {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   const { version } = JSON.parse(manifest) as { version: string };
   const versions = { dwcp: version, node: process.versions.node, kernel: release() };
-  let room = { bytes: 0, untilMs: 0 };
+  let cachedFreeMemory = { bytes: 0, untilMs: 0 };
   const recentFreeBytes = (): number => {
     const nowMs = performance.now();
-    if (nowMs >= room.untilMs) room = { bytes: roomBytes(), untilMs: nowMs + FREE_MEMORY_CACHE_MS };
-    return room.bytes;
+    if (nowMs >= cachedFreeMemory.untilMs)
+      cachedFreeMemory = { bytes: freeMemoryBytes(), untilMs: nowMs + FREE_MEMORY_CACHE_MS };
+    return cachedFreeMemory.bytes;
   };
   return () => ({
     processors: availableParallelism(),

@@ -22,11 +22,13 @@ const FILE_BYTES_MAX = 50 * 2 ** 20;
 const READ_BYTES_MAX = 40_000;
 
 /** File errors are ignored, because losing samples is no reason to stop the agent. */
-export function linkSamples(folder: string): LinkSamples {
+export function linkSamples(directory: string): LinkSamples {
   return {
     read: (peer) => {
       try {
-        const text = readFileSync(join(folder, `${peer}-1.txt`), 'latin1').slice(-READ_BYTES_MAX);
+        const text = readFileSync(join(directory, `${peer}-1.txt`), 'latin1').slice(
+          -READ_BYTES_MAX,
+        );
         const rates = text
           .trim()
           .split('\n')
@@ -37,11 +39,11 @@ export function linkSamples(folder: string): LinkSamples {
       }
     },
     add: (peer, seconds, bytesPerSec) => {
-      const path = join(folder, `${peer}-1.txt`);
+      const path = join(directory, `${peer}-1.txt`);
       try {
-        mkdirSync(folder, { recursive: true });
+        mkdirSync(directory, { recursive: true });
         if ((statSync(path, { throwIfNoEntry: false })?.size ?? 0) > FILE_BYTES_MAX) {
-          renameSync(path, join(folder, `${peer}-2.txt`));
+          renameSync(path, join(directory, `${peer}-2.txt`));
         }
       } catch {
         return;

@@ -14,7 +14,7 @@ function inSlices(
   into: Uint8Array | null,
   done: (digest: string) => void,
 ): void {
-  const work = hashing(parts, into);
+  const work = hashSteps(parts, into);
   const next = (): void => {
     const step = work.next();
     if (step.done) done(step.value);
@@ -23,7 +23,10 @@ function inSlices(
   setImmediate(next);
 }
 
-function* hashing(parts: readonly Uint8Array[], into: Uint8Array | null): Generator<void, string> {
+function* hashSteps(
+  parts: readonly Uint8Array[],
+  into: Uint8Array | null,
+): Generator<void, string> {
   const hash = createHash('sha256');
   let [doneBytes, pausedAt] = [0, 0];
   for (const part of parts) {

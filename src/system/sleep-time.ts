@@ -23,7 +23,11 @@ const NOISE_US = 50_000;
  * Returns a clock in microseconds from the origin of `awakeUs`. A jump of the wall clock is not
  * trusted; it only triggers a reading of the time since boot.
  */
-export function countingSleep({ awakeUs, wallUs, sinceBootUs }: KernelClocks): () => number {
+export function clockIncludingSuspend({
+  awakeUs,
+  wallUs,
+  sinceBootUs,
+}: KernelClocks): () => number {
   // Read the monotonic clock before the boot clock. If the process is preempted in between, the
   // time spent suspended is then underestimated, never overestimated.
   const startUs = awakeUs();

@@ -31,17 +31,17 @@ export class FrameDecoder {
     let offset = 0;
     while (offset < chunk.length) {
       if (this.#frame === null) {
-        const taken = chunk.subarray(offset, offset + HEADER_BYTES - this.#headerFill);
-        this.#header.set(taken, this.#headerFill);
-        this.#headerFill += taken.length;
-        offset += taken.length;
+        const slice = chunk.subarray(offset, offset + HEADER_BYTES - this.#headerFill);
+        this.#header.set(slice, this.#headerFill);
+        this.#headerFill += slice.length;
+        offset += slice.length;
         if (this.#headerFill === HEADER_BYTES) this.#frame = this.#allocate();
       }
       if (this.#frame === null) break;
-      const taken = chunk.subarray(offset, offset + this.#frame.length - this.#frameFill);
-      this.#frame.set(taken, this.#frameFill);
-      this.#frameFill += taken.length;
-      offset += taken.length;
+      const slice = chunk.subarray(offset, offset + this.#frame.length - this.#frameFill);
+      this.#frame.set(slice, this.#frameFill);
+      this.#frameFill += slice.length;
+      offset += slice.length;
       if (this.#frameFill < this.#frame.length) break;
       frames.push(this.#frame);
       this.#frame = null;

@@ -4,13 +4,13 @@ import { isIP } from 'node:net';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
 /** The last resolved address of each configured host. */
-const known = new Map<string, string>();
+const lastAddresses = new Map<string, string>();
 
 /** Asks the resolver of this host: its files, then DNS. */
 export function resolveHost(host: string, done: Completion<string>): void {
   lookup(host, (error, address) => {
     if (error === null) {
-      known.set(host, address);
+      lastAddresses.set(host, address);
       return done(succeeded(address));
     }
     const what = `cannot resolve the host name "${host}": ${error.code}`;
@@ -23,5 +23,5 @@ export function resolveHost(host: string, done: Completion<string>): void {
 export function lastAddressOf(host: string): string {
   if (isIP(host) !== 0) return host;
   resolveHost(host, () => {});
-  return known.get(host) ?? host;
+  return lastAddresses.get(host) ?? host;
 }

@@ -6,7 +6,7 @@ import { closeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Transform } from 'node:stream';
 import { type NativePageCache, socketPair, startTranscoder } from '../native.ts';
-import type { LocalConnection, Look } from '../ports/local-sockets.ts';
+import type { DataInspector, LocalConnection } from '../ports/local-sockets.ts';
 import { descriptorOf } from '../util/socket-descriptor.ts';
 
 export function connectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
@@ -16,12 +16,12 @@ export function connectionOf(socket: Socket, cache: NativePageCache | null): Loc
     get fd() {
       return descriptorOf(socket);
     },
-    tap: (way, look, onEnd) => {
+    tap: (direction, inspect, onEnd) => {
       const [innerFd, outerFd] = socketPair();
       const inner = new Socket({ fd: innerFd, allowHalfOpen: true });
       taps.push({ inner, outerFd });
-      if (way === 'fromProgram') lead(socket, inner, look, onEnd);
-      else lead(inner, socket, look, onEnd);
+      if (direction === 'fromProgram') pipeWithInspection(socket, inner, inspect, onEnd);
+      else pipeWithInspection(inner, socket, inspect, onEnd);
       return outerFd;
     },
     transcode: (readFd, onBroken) => startTranscoder(readFd, descriptorOf(socket), cache, onBroken),
@@ -35,15 +35,20 @@ export function connectionOf(socket: Socket, cache: NativePageCache | null): Loc
   };
 }
 
-function lead(from: Socket, to: Socket, look: Look, onEnd: (reason: string | null) => void): void {
-  const looking = new Transform({
+function pipeWithInspection(
+  from: Socket,
+  to: Socket,
+  inspect: DataInspector,
+  onEnd: (reason: string | null) => void,
+): void {
+  const inspectingStream = new Transform({
     transform: (piece: Buffer, _, done) =>
-      look(piece, (objection) => done(objection === null ? null : new Error(objection), piece)),
+      inspect(piece, (objection) => done(objection === null ? null : new Error(objection), piece)),
   });
-  for (const stream of [from, looking, to])
+  for (const stream of [from, inspectingStream, to])
     stream.on('error', (error: Error) => onEnd(error.message));
   from
-    .pipe(looking)
+    .pipe(inspectingStream)
     .pipe(to)
     .once('finish', () => onEnd(null));
 }

@@ -48,8 +48,9 @@ export interface NativeBulkOptions {
 }
 
 export function createNativeBulkTransport(options: NativeBulkOptions = {}): BulkTransport {
-  const { threads: asked = 'auto' } = options;
-  const threads = asked === 'auto' ? threadsFor(availableParallelism()) : asked;
+  const { threads: requestedThreads = 'auto' } = options;
+  const threads =
+    requestedThreads === 'auto' ? threadsFor(availableParallelism()) : requestedThreads;
   assert(
     Number.isInteger(threads) && threads >= 1 && threads <= THREADS_MAX,
     `threads must be 1 to ${THREADS_MAX}, got ${threads}`,
@@ -66,13 +67,13 @@ class NativeBulkTransport implements BulkTransport {
   readonly #hasStorage: boolean;
   #onStream: Listener<BulkStream> = () => {};
   #onRefused: Listener<RefusedConnections> = () => {};
-  #closed = false;
+  #isClosed = false;
 
   constructor(threads: number, options: NativeBulkOptions) {
     this.#cache = options.contentCache ?? null;
     this.#hasStorage = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
-      for (const event of events) this.#dealSafely(event);
+      for (const event of events) this.#dispatchSafely(event);
     };
     this.#engine = new NativeEngine(onEvents, threads, threads);
   }
@@ -135,8 +136,8 @@ class NativeBulkTransport implements BulkTransport {
   }
 
   close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#engine.close();
     this.#cache?.close();
   }
@@ -150,9 +151,9 @@ class NativeBulkTransport implements BulkTransport {
   }
 
   /** A listener's exception is rethrown later, so that the other listeners still get their events. */
-  #dealSafely(event: EngineEvent): void {
+  #dispatchSafely(event: EngineEvent): void {
     try {
-      this.#deal(event);
+      this.#dispatch(event);
     } catch (error) {
       setImmediate(() => {
         throw error;
@@ -160,7 +161,7 @@ class NativeBulkTransport implements BulkTransport {
     }
   }
 
-  #deal(event: EngineEvent): void {
+  #dispatch(event: EngineEvent): void {
     switch (event.type) {
       case 'accepted': {
         const stream = new NativeBulkStream(this.#engine, event.id, event.message);
@@ -200,7 +201,7 @@ class NativeBulkStream implements BulkStream {
   readonly remote: string;
   readonly #engine: NativeEngine;
   #listener: Listener<BulkStreamEvent> | null = null;
-  readonly #early: BulkStreamEvent[] = [];
+  readonly #bufferedEvents: BulkStreamEvent[] = [];
 
   constructor(engine: NativeEngine, id: number, remote: string) {
     this.#engine = engine;
@@ -211,7 +212,7 @@ class NativeBulkStream implements BulkStream {
   subscribe(listener: Listener<BulkStreamEvent>): void {
     assert(this.#listener === null, 'a bulk stream has one listener');
     this.#listener = listener;
-    for (const event of this.#early.splice(0)) listener(event);
+    for (const event of this.#bufferedEvents.splice(0)) listener(event);
   }
 
   /**
@@ -219,7 +220,7 @@ class NativeBulkStream implements BulkStream {
    * and closed.
    */
   deliver(event: BulkStreamEvent): void {
-    if (this.#listener === null) this.#early.push(event);
+    if (this.#listener === null) this.#bufferedEvents.push(event);
     else this.#listener(event);
   }
 

@@ -82,7 +82,7 @@ export class NativeBulkLink implements BulkLink {
   readonly #engine: NativeEngine;
   readonly #transfers: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
-  #last: BulkLinkCounters = NO_COUNTERS;
+  #lastCounters: BulkLinkCounters = NO_COUNTERS;
   #policy: CodecPolicy = { kind: 'raw' };
 
   constructor(
@@ -99,8 +99,8 @@ export class NativeBulkLink implements BulkLink {
     this.peer = peer;
   }
 
-  setRdma(wish: RdmaPolicy, why: string, isZeroCopy = false): void {
-    this.#engine.setRdma(this.id, wish, why, isZeroCopy);
+  setRdma(policy: RdmaPolicy, why: string, isZeroCopy = false): void {
+    this.#engine.setRdma(this.id, policy, why, isZeroCopy);
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
@@ -154,8 +154,11 @@ export class NativeBulkLink implements BulkLink {
   }
 
   counters(): BulkLinkCounters {
-    this.#last = this.#engine.linkCounters(this.id) ?? { ...this.#last, streams: 0 };
-    return this.#last;
+    this.#lastCounters = this.#engine.linkCounters(this.id) ?? {
+      ...this.#lastCounters,
+      streams: 0,
+    };
+    return this.#lastCounters;
   }
 
   lanes(): BulkLinkLanes {
@@ -165,7 +168,7 @@ export class NativeBulkLink implements BulkLink {
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
     const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
     const key = keyBytes(options.digestKey ?? null);
-    const handle = this.#opened(
+    const handle = this.#requireHandle(
       this.#engine.sendPages(this.id, transferId, epoch, region, profile, isZeroCopy, key),
     );
     let last = NO_SEND_COUNTERS;
@@ -180,7 +183,7 @@ export class NativeBulkLink implements BulkLink {
     const fail = (error: DwcpError): void => listener({ type: 'failed', error });
     this.#transfers.set(handle, (event) => {
       if (event.type === 'batchAcked') listener({ type: 'batchAcked', counters: counters() });
-      else if (event.type === 'sendFailed') fail(this.#why(event));
+      else if (event.type === 'sendFailed') fail(this.#transferError(event));
     });
     return {
       send: (pages: PageSet) => {
@@ -200,7 +203,7 @@ export class NativeBulkLink implements BulkLink {
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#keep(region, last.ackedBytes);
+        this.#cacheRegion(region, last.ackedBytes);
       },
     };
   }
@@ -217,7 +220,7 @@ export class NativeBulkLink implements BulkLink {
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {
     const { transferId, epoch, region, isZeroCopy = false, digestKey = null } = options;
-    const handle = this.#opened(
+    const handle = this.#requireHandle(
       this.#engine.receivePages(
         this.id,
         transferId,
@@ -243,7 +246,8 @@ export class NativeBulkLink implements BulkLink {
       return last;
     };
     this.#transfers.set(handle, (event) => {
-      if (event.type === 'receiveFailed') listener({ type: 'failed', error: this.#why(event) });
+      if (event.type === 'receiveFailed')
+        listener({ type: 'failed', error: this.#transferError(event) });
     });
     return {
       digestTable: ({ isFinal = false } = {}) => {
@@ -263,14 +267,14 @@ export class NativeBulkLink implements BulkLink {
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);
-        this.#keep(region, last.writtenPages);
+        this.#cacheRegion(region, last.writtenPages);
       },
     };
   }
 
   sendBytes(options: ByteSendOptions, listener: Listener<ByteSendEvent>): ByteSender {
     const { transferId, epoch, listenPath, windowBytes } = options;
-    const handle = this.#opened(
+    const handle = this.#requireHandle(
       this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes),
       listenPath,
     );
@@ -286,7 +290,8 @@ export class NativeBulkLink implements BulkLink {
     this.#transfers.set(handle, (event) => {
       if (event.type === 'localConnected') listener({ type: 'connected' });
       else if (event.type === 'drained') listener({ type: 'drained' });
-      else if (event.type === 'sendFailed') listener({ type: 'failed', error: this.#why(event) });
+      else if (event.type === 'sendFailed')
+        listener({ type: 'failed', error: this.#transferError(event) });
     });
     return {
       writeReturn: (bytes) => this.#engine.writeReturn(handle, bytes),
@@ -297,7 +302,7 @@ export class NativeBulkLink implements BulkLink {
 
   receiveBytes(options: ByteReceiveOptions, listener: Listener<ByteReceiveEvent>): ByteReceiver {
     const { transferId, epoch, connectPath, windowBytes } = options;
-    const handle = this.#opened(
+    const handle = this.#requireHandle(
       this.#engine.receiveBytes(this.id, transferId, epoch, connectPath, windowBytes),
       connectPath,
     );
@@ -315,7 +320,7 @@ export class NativeBulkLink implements BulkLink {
       else if (event.type === 'return') listener({ type: 'return', bytes: event.bytes });
       else if (event.type === 'localClosed') listener({ type: 'closed' });
       else if (event.type === 'receiveFailed')
-        listener({ type: 'failed', error: this.#why(event) });
+        listener({ type: 'failed', error: this.#transferError(event) });
     });
     return { counters, close: () => this.#closeTransfer(handle, counters) };
   }
@@ -336,15 +341,15 @@ export class NativeBulkLink implements BulkLink {
    * After a transfer, adds the region's pages to the content cache in the background. The cache
    * finds pages by content, so even those of a failed migration are useful.
    */
-  #keep(region: Region, moved: number): void {
-    if (moved > 0) this.#cache?.keep(region);
+  #cacheRegion(region: Region, transferredCount: number): void {
+    if (transferredCount > 0) this.#cache?.keep(region);
   }
 
   /**
    * Converts a failed transfer's event to an error. `ERR_DWCP_CLOSED` is reported as a lost peer,
    * because a link with open transfers is closed for no other reason.
    */
-  #why(event: EngineEvent): DwcpError {
+  #transferError(event: EngineEvent): DwcpError {
     const error = errorOf(event);
     if (error.code !== 'ERR_DWCP_CLOSED') return error;
     return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `the link to ${this.peer} was lost`, {
@@ -355,10 +360,12 @@ export class NativeBulkLink implements BulkLink {
   #openPipe(options: PipeOptions, isWriter: boolean): PipeTransfer {
     const { transferId, epoch, windowBytes, onFailure } = options;
     const engine = this.#engine;
-    const handle = this.#opened(engine.openPipe(this.id, transferId, epoch, windowBytes, isWriter));
+    const handle = this.#requireHandle(
+      engine.openPipe(this.id, transferId, epoch, windowBytes, isWriter),
+    );
     const onReady = (wake: () => void): void => {
       this.#transfers.set(handle, (event) =>
-        event.type === 'pipeReady' ? wake() : onFailure(this.#why(event)),
+        event.type === 'pipeReady' ? wake() : onFailure(this.#transferError(event)),
       );
     };
     return { engine, handle, onReady, close: () => this.#closeTransfer(handle, () => {}) };
@@ -371,7 +378,7 @@ export class NativeBulkLink implements BulkLink {
     this.#engine.closeTransfer(handle);
   }
 
-  #opened(answer: number | string, path: LocalEnd = ''): number {
+  #requireHandle(answer: number | string, path: LocalEnd = ''): number {
     if (typeof answer === 'number') return answer;
     if (answer === 'EBADF')
       throw new DwcpError('ERR_DWCP_CLOSED', `the link to ${this.peer} was closed`, {

@@ -36,7 +36,7 @@ abstract class NativePipe {
     this.#isAwake = true;
     setImmediate(() => {
       this.#isAwake = false;
-      if (!this.#isClosed) this.move(this.#transfer);
+      if (!this.#isClosed) this.transferBytes(this.#transfer);
     });
   }
 
@@ -47,7 +47,7 @@ abstract class NativePipe {
   }
 
   /** If the engine moves no bytes, it calls `wake` once it can. */
-  protected abstract move(transfer: PipeTransfer): void;
+  protected abstract transferBytes(transfer: PipeTransfer): void;
 }
 
 export class NativePipeWriter extends NativePipe implements PipeWriter {
@@ -62,16 +62,16 @@ export class NativePipeWriter extends NativePipe implements PipeWriter {
     this.wake();
   }
 
-  protected move({ engine, handle }: PipeTransfer): void {
+  protected transferBytes({ engine, handle }: PipeTransfer): void {
     const offered = this.#pieces.slice(this.#index, this.#index + PIECES_PER_CALL_MAX);
-    let taken = engine.writePipe(handle, offered);
-    if (taken === 0 && offered.length > 0) return;
+    let writtenBytes = engine.writePipe(handle, offered);
+    if (writtenBytes === 0 && offered.length > 0) return;
     for (const piece of offered) {
-      if (taken < piece.length) {
-        this.#pieces[this.#index] = piece.subarray(taken);
+      if (writtenBytes < piece.length) {
+        this.#pieces[this.#index] = piece.subarray(writtenBytes);
         break;
       }
-      taken -= piece.length;
+      writtenBytes -= piece.length;
       this.#index += 1;
     }
     if (this.#index < this.#pieces.length) return this.wake();
@@ -98,7 +98,7 @@ export class NativePipeReader extends NativePipe implements PipeReader {
     this.wake();
   }
 
-  protected move({ engine, handle }: PipeTransfer): void {
+  protected transferBytes({ engine, handle }: PipeTransfer): void {
     if (this.#isPaused) return;
     if (this.#free.length === 0) {
       this.#free = Buffer.allocUnsafeSlow(this.#nextSlabBytes);

@@ -2,7 +2,7 @@
 import { rdmaPorts } from '../native.ts';
 
 /** The reason why RDMA is unavailable, or null when a port is ready. */
-export function rdmaAbsent(): string | null {
+export function rdmaUnavailableReason(): string | null {
   const { ports, why } = rdmaPorts();
   if (ports.length === 0) return why;
   if (ports.some(({ state, addresses }) => state === 'active' && addresses.length > 0)) return null;

@@ -1,9 +1,9 @@
 import type { RefusedConnections } from '../ports/transport.ts';
 import type { DwcpError } from '../util/errors.ts';
 
-const GATHERED_MS = 1000;
+const REPORT_INTERVAL_MS = 1000;
 
-interface Gathered {
+interface RefusalBatch {
   count: number;
   error: DwcpError;
 }
@@ -13,31 +13,31 @@ interface Gathered {
  * once and later ones are batched, so that a flood logs one line per code and second.
  */
 export class Refusals {
-  readonly #tell: (refused: RefusedConnections) => void;
+  readonly #onRefused: (refused: RefusedConnections) => void;
   /**
    * The refusals not yet reported, by error code. Null if a report was made within the last second
    * and no refusal has followed it.
    */
-  readonly #gathered = new Map<string, Gathered | null>();
+  readonly #unreportedByCode = new Map<string, RefusalBatch | null>();
 
-  constructor(tell: (refused: RefusedConnections) => void) {
-    this.#tell = tell;
+  constructor(onRefused: (refused: RefusedConnections) => void) {
+    this.#onRefused = onRefused;
   }
 
   add(error: DwcpError): void {
-    const gathered = this.#gathered.get(error.code);
-    if (gathered === undefined) this.#report({ count: 1, error });
-    else this.#gathered.set(error.code, { count: (gathered?.count ?? 0) + 1, error });
+    const batch = this.#unreportedByCode.get(error.code);
+    if (batch === undefined) this.#report({ count: 1, error });
+    else this.#unreportedByCode.set(error.code, { count: (batch?.count ?? 0) + 1, error });
   }
 
   #report(refused: RefusedConnections): void {
     const { code } = refused.error;
-    this.#gathered.set(code, null);
+    this.#unreportedByCode.set(code, null);
     setTimeout(() => {
-      const gathered = this.#gathered.get(code);
-      this.#gathered.delete(code);
-      if (gathered) this.#report(gathered);
-    }, GATHERED_MS).unref();
-    this.#tell(refused);
+      const batch = this.#unreportedByCode.get(code);
+      this.#unreportedByCode.delete(code);
+      if (batch) this.#report(batch);
+    }, REPORT_INTERVAL_MS).unref();
+    this.#onRefused(refused);
   }
 }

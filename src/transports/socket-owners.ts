@@ -1,7 +1,7 @@
 /** The local user or program that holds a socket, according to /proc. */
 import { spawnSync } from 'node:child_process';
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import type { Place } from '../ports/local-sockets.ts';
+import type { SocketAddress } from '../ports/local-sockets.ts';
 
 /** The users that libvirt runs QEMU as: first Debian's and Ubuntu's, then that of other distributions. */
 export const QEMU_USERS: readonly string[] = ['libvirt-qemu', 'qemu'];
@@ -12,7 +12,7 @@ const LISTENING = '0A';
  * How many times to try reading a socket table in /proc/net, because a read may miss a row if the
  * table changes meanwhile.
  */
-const LOOKS = 3;
+const READ_ATTEMPTS = 3;
 
 /** The uid of a name or a number; null for a name that this host does not know. */
 export function uidOf(user: string): number | null {
@@ -22,15 +22,17 @@ export function uidOf(user: string): number | null {
 }
 
 /** The uid that owns the other end of the TCP socket `fd`. Null if no process on this host does. */
-export function uidBehind(fd: number): number | null {
+export function peerUidOf(fd: number): number | null {
   const inode = String(fstatSync(fd).ino);
-  for (let look = 0; look < LOOKS; look += 1) {
+  for (let attempt = 0; attempt < READ_ATTEMPTS; attempt += 1) {
     const rows = tcpRows();
-    const ours = rows.find((row) => row.inode === inode);
-    const theirs = rows.find((row) => row.local === ours?.remote && row.remote === ours.local);
+    const localRow = rows.find((row) => row.inode === inode);
+    const peerRow = rows.find(
+      (row) => row.local === localRow?.remote && row.remote === localRow.local,
+    );
     // The kernel lists a closed socket as owned by root, whoever created it, so its uid must not be
     // trusted.
-    if (theirs !== undefined) return theirs.inode === '0' ? null : Number(theirs.uid);
+    if (peerRow !== undefined) return peerRow.inode === '0' ? null : Number(peerRow.uid);
   }
   return null;
 }
@@ -45,13 +47,13 @@ export interface ListeningVm {
 }
 
 /** Each QEMU with a `-name` that listens on this path, or on this port of any address. */
-export function vmsListeningOn(place: Place): readonly ListeningVm[] {
+export function vmsListeningOn(place: SocketAddress): readonly ListeningVm[] {
   const sockets = new Set(listeners(place).map((inode) => `socket:[${inode}]`));
   const listens = (pid: string): boolean =>
-    orElse([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
-      sockets.has(orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
+    readOrDefault([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
+      sockets.has(readOrDefault('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
     );
-  return orElse([], () => readdirSync('/proc'))
+  return readOrDefault([], () => readdirSync('/proc'))
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
       const command = textOf(`/proc/${pid}/cmdline`);
@@ -62,8 +64,8 @@ export function vmsListeningOn(place: Place): readonly ListeningVm[] {
     });
 }
 
-function listeners(place: Place): readonly string[] {
-  const look = (): string[] =>
+function listeners(place: SocketAddress): readonly string[] {
+  const attempt = (): string[] =>
     'path' in place
       ? rowsOf('unix')
           .filter((row) => row.slice(7).join(' ') === place.path)
@@ -75,7 +77,8 @@ function listeners(place: Place): readonly string[] {
           )
           .map(({ inode }) => inode);
   let inodes: string[] = [];
-  for (let looks = 0; looks < LOOKS && inodes.length === 0; looks += 1) inodes = look();
+  for (let attempts = 0; attempts < READ_ATTEMPTS && inodes.length === 0; attempts += 1)
+    inodes = attempt();
   return inodes;
 }
 
@@ -91,13 +94,13 @@ function rowsOf(table: string): string[][] {
   return lines.slice(1).map((line) => line.trim().split(/\s+/));
 }
 
-const textOf = (path: string): string => orElse('', () => readFileSync(path, 'utf8'));
+const textOf = (path: string): string => readOrDefault('', () => readFileSync(path, 'utf8'));
 
 /**
  * Ignores read errors, because a process may exit while it is inspected, and a kernel may lack
  * IPv6.
  */
-function orElse<T>(otherwise: T, read: () => T): T {
+function readOrDefault<T>(otherwise: T, read: () => T): T {
   try {
     return read();
   } catch {

@@ -25,8 +25,8 @@ export class TlsChannel implements ControlChannel {
   readonly #decoder: FrameDecoder;
   #listener: ((event: ControlEvent) => void) | null = null;
   #error: DwcpError | null = null;
-  #closed = false;
-  #reported = false;
+  #isClosed = false;
+  #isCloseReported = false;
 
   constructor(socket: TLSSocket, peer: string, limits: Limits) {
     this.peer = peer;
@@ -57,7 +57,7 @@ export class TlsChannel implements ControlChannel {
 
   send(frame: Uint8Array): 'accepted' | 'full' | 'closed' {
     assert(frame.length <= this.#limits.maxFrameBytes, `a frame within bounds: ${frame.length}`);
-    if (this.#closed || !this.#socket.writable) return 'closed';
+    if (this.#isClosed || !this.#socket.writable) return 'closed';
     const bytes = encodeFrame(frame);
     if (this.#socket.writableLength + bytes.length > this.#limits.maxBufferedBytes) return 'full';
     this.#socket.write(bytes);
@@ -65,8 +65,8 @@ export class TlsChannel implements ControlChannel {
   }
 
   close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#socket.destroySoon();
     if (this.#listener === null) this.#socket.resume();
     const timer = setTimeout(() => this.#socket.destroy(), LINGER_MS);
@@ -76,14 +76,14 @@ export class TlsChannel implements ControlChannel {
   /** Closes the channel at once, and reports `error` to the listener. */
   fail(error: DwcpError): void {
     this.#error ??= error;
-    this.#closed = true;
+    this.#isClosed = true;
     this.#socket.destroy();
   }
 
   #onData(chunk: Uint8Array): void {
     try {
       for (const frame of this.#decoder.write(chunk)) {
-        if (!this.#closed) this.#listener?.({ type: 'frame', frame });
+        if (!this.#isClosed) this.#listener?.({ type: 'frame', frame });
       }
     } catch (error) {
       if (!(error instanceof DwcpError)) throw error;
@@ -92,13 +92,13 @@ export class TlsChannel implements ControlChannel {
   }
 
   #onClose(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     if (this.#listener !== null) this.#report();
   }
 
   #report(): void {
-    if (this.#reported) return;
-    this.#reported = true;
+    if (this.#isCloseReported) return;
+    this.#isCloseReported = true;
     this.#listener?.({ type: 'closed', error: this.#error });
   }
 }

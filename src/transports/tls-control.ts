@@ -29,10 +29,10 @@ import {
   dialError,
   handshakeError,
   listenError,
+  peerUnreachableError,
   refusedError,
   revokedError,
-  unreachable,
-  VERDICTS,
+  VERIFY_ERROR_MESSAGES,
 } from './tls-errors.ts';
 
 /** Takes the connections that ask for another ALPN protocol, and authenticates them itself. */
@@ -176,8 +176,8 @@ function listen(options: ListenOptions): void {
     const name = remoteOf(socket);
     // Report each failure once: a socket dropped as the oldest pending handshake is already
     // reported, and a connection reset is reported by the `close` handler.
-    const isNews = cause.code !== 'ECONNRESET' && pending.delete(name);
-    if (isNews) refusals.add(handshakeError(name, cause));
+    const shouldReport = cause.code !== 'ECONNRESET' && pending.delete(name);
+    if (shouldReport) refusals.add(handshakeError(name, cause));
     socket.destroy();
   });
   server.on('secureConnection', (socket) => {
@@ -252,36 +252,45 @@ function dial(options: DialOptions): void {
     }
   };
   const timer = setTimeout(
-    () => finish(unreachable(address, new Error('the TLS handshake timed out'))),
+    () => finish(peerUnreachableError(address, new Error('the TLS handshake timed out'))),
     limits.handshakeTimeoutMs,
   );
   socket.once('secureConnect', () => finish(null));
   socket.once('error', (error) => finish(dialError(address, expectedPeer, error)));
-  socket.once('close', () => finish(unreachable(address, new Error('closed by the peer'))));
+  socket.once('close', () =>
+    finish(peerUnreachableError(address, new Error('closed by the peer'))),
+  );
 }
 
-type Found = { readonly peer: string } | { readonly peer: null; readonly problem: string };
+type PeerIdentification =
+  | { readonly peer: string }
+  | { readonly peer: null; readonly problem: string };
 
-function peerOf(socket: TLSSocket, ours: Credentials): Found {
+function peerOf(socket: TLSSocket, ownCredentials: Credentials): PeerIdentification {
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) return { peer: null, problem: 'it has no certificate' };
   try {
     const peer = nodeIdOf(certificate);
     const problem = `${socket.authorizationError}`;
-    if (ours.isRevoked(certificate))
+    if (ownCredentials.isRevoked(certificate))
       return { peer: null, problem: `the certificate of ${peer} was revoked` };
-    if (!socket.authorized) return { peer: null, problem: VERDICTS[problem] ?? problem };
+    if (!socket.authorized)
+      return { peer: null, problem: VERIFY_ERROR_MESSAGES[problem] ?? problem };
     return { peer };
   } catch {
     return { peer: null, problem: 'its certificate names no node' };
   }
 }
 
-function checkPeer(raw: Buffer, expectedPeer: string | null, ours: Credentials): Error | undefined {
+function checkPeer(
+  raw: Buffer,
+  expectedPeer: string | null,
+  ownCredentials: Credentials,
+): Error | undefined {
   try {
     const certificate = new X509Certificate(raw);
     const found = nodeIdOf(certificate);
-    if (ours.isRevoked(certificate)) return revokedError(expectedPeer ?? found);
+    if (ownCredentials.isRevoked(certificate)) return revokedError(expectedPeer ?? found);
     if (expectedPeer === null || found === expectedPeer) return undefined;
     return new DwcpError(
       'ERR_DWCP_IDENTITY',

@@ -4,7 +4,7 @@ import { DwcpError, type ErrorCode } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 
 /** Plain messages for OpenSSL's verification codes. */
-export const VERDICTS: Readonly<Record<string, string>> = {
+export const VERIFY_ERROR_MESSAGES: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'its certificate has expired',
   CRL_HAS_EXPIRED: 'the local CRL (identity.crlFile) has expired',
   SELF_SIGNED_CERT_IN_CHAIN: 'its certificate is from another CA',
@@ -27,11 +27,11 @@ export function dialError(
   // A failed system call or a reset means that the peer is unreachable. Any other failure comes
   // from TLS, and is reported as a problem with the peer's identity.
   if (cause.syscall !== undefined || cause.code === 'ECONNRESET')
-    return unreachable(address, cause);
+    return peerUnreachableError(address, cause);
   if (cause.code === 'CERT_REVOKED') return revokedError(peer ?? `${address.host}:${address.port}`);
   return new DwcpError(
     'ERR_DWCP_IDENTITY',
-    `the TLS handshake failed, so the peer at ${formatAddress(address)} was refused: ${VERDICTS[cause.code ?? ''] ?? cause.message}`,
+    `the TLS handshake failed, so the peer at ${formatAddress(address)} was refused: ${VERIFY_ERROR_MESSAGES[cause.code ?? ''] ?? cause.message}`,
     { hint: 'Both hosts need certificates from the same CA; see "dwcp keys issue".', cause },
   );
 }
@@ -51,7 +51,7 @@ export function refusedError(code: ErrorCode, from: string, why: string): DwcpEr
   });
 }
 
-export function unreachable(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
+export function peerUnreachableError(address: HostPort, cause: NodeJS.ErrnoException): DwcpError {
   const where = `${formatAddress(address)}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `cannot reach ${where}: ${cause.message}`, {
     hint: "Check that the peer's agent is running and that its port is open.",

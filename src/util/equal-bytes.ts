@@ -1,12 +1,12 @@
 /** From this length on, comparing four bytes at a time pays for creating two DataViews. */
-const LONG_BYTES = 512;
+const LONG_ARRAY_BYTES = 512;
 
 export function isEqual(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
   const { length } = a;
   if (length !== b.length) return false;
   let at = 0;
-  if (length >= LONG_BYTES) {
+  if (length >= LONG_ARRAY_BYTES) {
     const left = new DataView(a.buffer, a.byteOffset, length);
     const right = new DataView(b.buffer, b.byteOffset, length);
     while (at + 4 <= length && left.getInt32(at, true) === right.getInt32(at, true)) at += 4;

@@ -3,7 +3,7 @@
  * times out, or on `close`.
  */
 import { type Completion, DwcpError } from './errors.ts';
-import { accept, type Form } from './input/form.ts';
+import { type Validator, validateInput } from './input/validator.ts';
 
 /** Limits on a caller's wait. The operation may still take effect afterwards. */
 export interface CallOptions {
@@ -14,19 +14,19 @@ export interface CallOptions {
 /** `setTimeout` treats a longer delay as 1 ms. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-const abortSignal: Form<unknown> = {
+const abortSignal: Validator<unknown> = {
   allowed: 'an AbortSignal, such as the "signal" of an AbortController',
   read: (value) => (typeof Object(value).addEventListener === 'function' ? value : null),
 };
 
 /** Call it before the operation starts, so that a refused call has no effect. */
 export function checkSignal({ signal }: CallOptions): void {
-  if (signal !== undefined && signal !== null) accept(abortSignal, 'signal', signal);
+  if (signal !== undefined && signal !== null) validateInput(abortSignal, 'signal', signal);
 }
 
 /** Lets the simulator count errors, and fail the calls that a test made on a crashed host. */
 export interface CallWatcher {
-  begun(fail: (error: DwcpError) => void): void;
+  onBegin(fail: (error: DwcpError) => void): void;
   failed(error: unknown): void;
 }
 
@@ -44,7 +44,7 @@ export class OpenCalls {
    * `ERR_DWCP_CANCELLED` or `ERR_DWCP_TIMEOUT` if the caller gives up, or with the error passed to
    * `close`.
    */
-  begin<T>(ask: (done: Completion<T>) => void, options: CallOptions = {}): Promise<T> {
+  begin<T>(operation: (done: Completion<T>) => void, options: CallOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const fail = (error: unknown): void => {
@@ -55,11 +55,11 @@ export class OpenCalls {
       if (this.#closed !== null) return reject(this.#closed);
       checkSignal(options);
       this.#open.add(fail);
-      stopWaiting = whenGivenUp(options, fail);
-      this.#watcher?.begun(fail);
+      stopWaiting = onAbortOrTimeout(options, fail);
+      this.#watcher?.onBegin(fail);
       if (!this.#open.has(fail)) return;
       try {
-        ask((outcome) => {
+        operation((outcome) => {
           if (!outcome.ok) return fail(outcome.error);
           this.#open.delete(fail);
           stopWaiting();
@@ -82,12 +82,12 @@ export class OpenCalls {
  * Calls `giveUp` on an abort or a time-out, and inside this call for a signal that is already
  * aborted. Returns a function that stops the watch.
  */
-export function whenGivenUp(
+export function onAbortOrTimeout(
   { signal, timeoutMs }: CallOptions,
   giveUp: (error: DwcpError) => void,
 ): () => void {
-  const abort = (): void => giveUp(aborted(signal?.reason));
-  const late = (): void => giveUp(timedOut(`no answer within ${timeoutMs} ms`));
+  const abort = (): void => giveUp(abortError(signal?.reason));
+  const late = (): void => giveUp(timeoutError(`no answer within ${timeoutMs} ms`));
   const timer =
     timeoutMs === undefined ? undefined : setTimeout(late, Math.min(timeoutMs, TIMEOUT_MS_MAX));
   if (signal?.aborted) abort();
@@ -99,8 +99,9 @@ export function whenGivenUp(
 }
 
 /** The error for an aborted call. An abort by `AbortSignal.timeout` is reported as a time-out. */
-function aborted(reason: unknown): DwcpError {
-  if (reason instanceof Error && reason.name === 'TimeoutError') return timedOut(reason.message);
+function abortError(reason: unknown): DwcpError {
+  if (reason instanceof Error && reason.name === 'TimeoutError')
+    return timeoutError(reason.message);
   return new DwcpError(
     'ERR_DWCP_CANCELLED',
     'the caller aborted the call through its AbortSignal',
@@ -111,7 +112,7 @@ function aborted(reason: unknown): DwcpError {
   );
 }
 
-function timedOut(what: string): DwcpError {
+function timeoutError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'The operation may still take effect. Check its result before you retry.',
   });

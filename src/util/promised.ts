@@ -3,18 +3,18 @@ import { AssertionError } from './assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from './errors.ts';
 
 /** Resolves with the completion's value, or rejects with its error. */
-export function promised<T>(ask: (done: Completion<T>) => void): Promise<T> {
+export function toPromise<T>(operation: (done: Completion<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
-    ask((outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error)));
+    operation((outcome) => (outcome.ok ? resolve(outcome.value) : reject(outcome.error)));
   });
 }
 
-/** Completes with the result of `work`. Its error passes through {@link guestError}. */
+/** Completes with the result of `work`. Its error passes through {@link toDwcpError}. */
 export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
   // Also catches what `work` throws before it has made its promise.
   new Promise<T>((resolve, reject) => void work().then(resolve, reject)).then(
     (value) => done(succeeded(value)),
-    (error: unknown) => done(failed(guestError(error))),
+    (error: unknown) => done(failed(toDwcpError(error))),
   );
 }
 
@@ -22,7 +22,7 @@ export function complete<T>(work: () => Promise<T>, done: Completion<T>): void {
  * Gives an error a code. A failed assertion is rethrown. Any other bug fails only its operation,
  * under a code that does not blame the VM.
  */
-export function guestError(error: unknown): DwcpError {
+export function toDwcpError(error: unknown): DwcpError {
   if (error instanceof DwcpError) return error;
   if (error instanceof AssertionError) throw error;
   if ((error instanceof TypeError || error instanceof ReferenceError) && !('code' in error)) {

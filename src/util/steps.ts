@@ -1,5 +1,5 @@
 import { type Completion, failed, type Outcome, outcomeOf, succeeded } from './errors.ts';
-import { guestError } from './promised.ts';
+import { toDwcpError } from './promised.ts';
 
 /** The part of the clock port that steps need. */
 interface Clock {
@@ -10,24 +10,24 @@ interface Clock {
 export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
 
 /** Makes a callback-style call, and returns its outcome (success or failure) without throwing. */
-export function* tryCall<T>(ask: (done: Completion<T>) => void): Steps<Outcome<T>> {
-  return (yield ask) as Outcome<T>;
+export function* tryCall<T>(operation: (done: Completion<T>) => void): Steps<Outcome<T>> {
+  return (yield operation) as Outcome<T>;
 }
 
 /** Makes a callback-style call, and returns its value or throws its error. */
-export function* call<T>(ask: (done: Completion<T>) => void): Steps<T> {
-  const outcome = yield* tryCall(ask);
+export function* call<T>(operation: (done: Completion<T>) => void): Steps<T> {
+  const outcome = yield* tryCall(operation);
   if (!outcome.ok) throw outcome.error;
   return outcome.value;
 }
 
 /** Makes a call at once. The returned steps wait for it, so other calls can run in between. */
-export function begin<T>(ask: (done: Completion<T>) => void): Steps<T> {
+export function begin<T>(operation: (done: Completion<T>) => void): Steps<T> {
   let early: Outcome<T> | null = null;
   let take: Completion<T> = (outcome) => {
     early = outcome;
   };
-  contain(ask, (outcome) => take(outcome));
+  callCatching(operation, (outcome) => take(outcome));
   return call((done) => {
     if (early === null) take = done;
     else done(early);
@@ -37,9 +37,9 @@ export function begin<T>(ask: (done: Completion<T>) => void): Steps<T> {
 /** Makes one call after another, up to the first failure. */
 export function* callEach<T>(
   items: Iterable<T>,
-  ask: (item: T, done: Completion<void>) => void,
+  operation: (item: T, done: Completion<void>) => void,
 ): Steps<void> {
-  for (const item of items) yield* call<void>((done) => ask(item, done));
+  for (const item of items) yield* call<void>((done) => operation(item, done));
 }
 
 export function sleep(clock: Clock, ms: number): Steps<void> {
@@ -59,7 +59,7 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
     const next = attempt(() => steps.next(outcome));
     if (!next.ok) finish(next);
     else if (next.value.done) finish(succeeded(next.value.value));
-    else contain(next.value.value, resume);
+    else callCatching(next.value.value, resume);
   };
   resume(succeeded(undefined));
   isStarting = false;
@@ -87,7 +87,7 @@ export function attempt<T>(run: () => T): Outcome<T> {
   try {
     return succeeded(run());
   } catch (error) {
-    return failed(guestError(error));
+    return failed(toDwcpError(error));
   }
 }
 
@@ -95,17 +95,20 @@ export function attempt<T>(run: () => T): Outcome<T> {
  * Makes a callback-style call. If it throws before it has answered, that error is its answer:
  * callbacks have no caller to catch it, so it would end the agent.
  */
-export function contain<T>(ask: (done: Completion<T>) => void, done: Completion<T>): void {
+export function callCatching<T>(
+  operation: (done: Completion<T>) => void,
+  done: Completion<T>,
+): void {
   let isAnswered = false;
   let hasThrown = false;
   try {
-    ask((outcome) => {
+    operation((outcome) => {
       isAnswered = true;
       if (!hasThrown) done(outcome);
     });
   } catch (error) {
     if (isAnswered) throw error;
     hasThrown = true;
-    done(failed(guestError(error)));
+    done(failed(toDwcpError(error)));
   }
 }

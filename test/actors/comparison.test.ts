@@ -1,9 +1,12 @@
 /** How receipts and plans report the comparison of source and destination after a migration. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { comparisonOf, differenceIn } from '../../src/actors/migration/comparison.ts';
+import { comparisonOf, mismatchErrorOf } from '../../src/actors/migration/comparison.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
-import { type MigrationEnded, OrderedMoves } from '../../src/actors/placement/ordered-moves.ts';
+import {
+  type MigrationEnded,
+  OrderedMigrations,
+} from '../../src/actors/placement/ordered-migrations.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import { receiptFromWire } from '../../src/agent/admin/migration-wire.ts';
@@ -28,13 +31,13 @@ test('an interrupted memory comparison is reported as unverified, with the reaso
   const result = compare({ complete: false, cutShortBy: 'the link broke' });
   assert.equal(result.verified, null);
   assert.match(result.unverifiedReason ?? '', /only 8 pages were compared: the link broke/);
-  assert.equal(differenceIn({ ...RECEIPT, ...result }), null);
+  assert.equal(mismatchErrorOf({ ...RECEIPT, ...result }), null);
 });
 
 test('a mismatch is reported even if the memory comparison was interrupted', () => {
   const result = compare({ complete: false, differentPages: 1 });
   assert.deepEqual([result.verified, result.unverifiedReason], [false, null]);
-  assert.equal(differenceIn({ ...RECEIPT, ...result })?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
+  assert.equal(mismatchErrorOf({ ...RECEIPT, ...result })?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
 });
 
 test('the migration receipt names the comparison method: keyed hash, CRC-32C or none', () => {
@@ -56,21 +59,25 @@ test("an older agent's receipt is read as a CRC comparison, with an unknown resu
 test("running a plan fails if a migrated VM's memory differs from the source", async () => {
   const before = cluster([host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, { type: 'evacuate', subject: 'a' }), 'ann');
-  const [move] = run.step({ type: 'beat', nowUs: 0, cluster: before });
+  const [migration] = run.step({ type: 'beat', nowUs: 0, cluster: before });
   const source = {
     ownership: { get: () => null },
     view: new NodeView(),
     history: new MigrationHistory(),
   };
-  const moves = new OrderedMoves({ self: 'a', random: systemRandom(), ...source } as never);
+  const migrations = new OrderedMigrations({
+    self: 'a',
+    random: systemRandom(),
+    ...source,
+  } as never);
   const ends: ((outcome: unknown) => MigrationEnded)[] = [];
   const context = {
     completion: (end: (typeof ends)[0]) => ends.push(end),
     effect: () => {},
   } as never;
-  moves.step({ type: 'order', move, planner: 'a' } as never, context);
+  migrations.step({ type: 'order', move: migration, planner: 'a' } as never, context);
   const ended = ends[0]?.({ ok: true, value: { ...RECEIPT, differentPages: 1 } });
-  const report = moves.step(ended ?? assert.fail(), context);
+  const report = migrations.step(ended ?? assert.fail(), context);
   run.step({ type: 'report', vm: 'v1', report });
   assert.equal(run.plan.moves[0]?.state, 'moved');
   await assert.rejects(runAndFollow({ runPlan: async () => run.plan } as never, {}, 'id'), {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';
-import { fenceMonitorActor, type MonitorParts } from '../../src/actors/vms/fence-monitor.ts';
+import { fenceMonitorActor, type MonitorDependencies } from '../../src/actors/vms/fence-monitor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
 test('a fence agent that hangs is killed and logged once, and the warning clears when it works again', () => {
@@ -9,12 +9,12 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
   const [tested, logged]: [string[], unknown[]] = [[], []];
   const fenceWarnings = new Map<string, string>();
   let hanging = 'b';
-  const monitor: MonitorParts['monitor'] = (host, done) => {
+  const monitor: MonitorDependencies['monitor'] = (host, done) => {
     tested.push(host);
     if (host !== hanging) done(succeeded(undefined));
     return () => done(failed(new DwcpError('ERR_DWCP_TIMEOUT', 'killed')));
   };
-  const parts = {
+  const dependencies = {
     known: { self: 'a' },
     settings: { hosts: { a: {}, b: {}, c: {} }, monitorMs: 10_000, timeoutMs: 1_000 },
     view: { fenceWarnings },
@@ -24,7 +24,7 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
   world
     .hostAt(0)
     .actorHost()
-    .spawn(fenceMonitorActor(parts as unknown as MonitorParts));
+    .spawn(fenceMonitorActor(dependencies as unknown as MonitorDependencies));
   world.run(15_000_000);
   assert.deepEqual([tested, logged], [['b', 'c', 'b', 'c'], [{ host: 'b' }]]);
   assert.match(fenceWarnings.get('b') ?? '', /fencing\.hosts\.b: killed/);

@@ -5,7 +5,7 @@ import { followerActor } from '../../src/actors/raft/following/follower.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { sha256 } from './replica-world.ts';
 
 test('a stopped follower fails all pending commands as outcome unknown, including those still in its mailbox', async () => {
@@ -37,7 +37,7 @@ test('a stopped follower fails all pending commands as outcome unknown, includin
       done: (outcome) => answers.push(`${name}: ${outcome.ok || outcome.error.code}`),
     });
   propose('read');
-  await promised((done) => follower.tell({ type: 'status', done }));
+  await toPromise((done) => follower.tell({ type: 'status', done }));
   propose('unread');
   host.stop(follower);
   await new Promise<void>((resolve) => host.shutdown(resolve));

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withRecord } from '../../src/actors/assembly/members.ts';
+import { withHostRecord } from '../../src/actors/assembly/members.ts';
 import { startsUnconfirmedVms } from '../../src/actors/recovery/commands.ts';
 import type { GroupMember } from '../../src/ports/group/group.ts';
 
@@ -12,7 +12,7 @@ function seen(version: string | null, predatesFormat = false): GroupMember {
     const dwcp = host === 'a' ? '0.10.0' : version;
     return dwcp === null ? null : { versions: { dwcp } };
   };
-  return withRecord(
+  return withHostRecord(
     SUSPECT,
     { recordOf, links: new Map([['b', {}]]) } as never,
     'a',

@@ -5,7 +5,7 @@ import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
   beginBoot,
   type OwnerBoot,
-  type OwnerPlace,
+  type StoredMembership,
 } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
@@ -18,7 +18,7 @@ import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { MemoryStorage } from '../storage/memory-storage.ts';
 import { until } from '../util/until.ts';
 
@@ -70,8 +70,8 @@ interface TestOwner extends SpawnedOwner {
 const begin = (
   storage: Storage,
   voters: readonly string[] = VOTERS,
-): Promise<OwnerBoot & OwnerPlace> =>
-  promised((done) => beginBoot({ host: 'a', storage, random: systemRandom(), voters }, done));
+): Promise<OwnerBoot & StoredMembership> =>
+  toPromise((done) => beginBoot({ host: 'a', storage, random: systemRandom(), voters }, done));
 
 async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): Promise<TestOwner> {
   const boot = await begin(storage);
@@ -116,27 +116,27 @@ describe('the ownership actor', () => {
 
   it('reports ownership changes in log order, before it answers the command that caused them', async () => {
     const owner = await startOwner();
-    const heard: string[] = [];
-    owner.ownership.onChange((vm, now) => heard.push(`${vm} ${now?.owner} ${now?.epoch}`));
+    const received: string[] = [];
+    owner.ownership.onChange((vm, now) => received.push(`${vm} ${now?.owner} ${now?.epoch}`));
     await owner.held.applyNext();
-    const answer = propose(owner, register).then(() => heard.push('answered'));
+    const answer = propose(owner, register).then(() => received.push('answered'));
     await owner.held.applyNext();
     owner.held.execute(
       encodeCommand({ type: 'claim', vm: 'vm1', epoch: 1, host: 'b', operator: 'olga' }),
     );
     await answer;
-    assert.deepEqual(heard, ['vm1 a 1', 'vm1 b 2', 'answered']);
+    assert.deepEqual(received, ['vm1 a 1', 'vm1 b 2', 'answered']);
     await stop(owner);
   });
 
   it('reports the ownership changes that a restored snapshot brings', async () => {
     const owner = await startOwner();
-    const heard: string[] = [];
-    owner.ownership.onChange((vm, now) => heard.push(`${vm} ${now?.owner ?? 'gone'}`));
+    const received: string[] = [];
+    owner.ownership.onChange((vm, now) => received.push(`${vm} ${now?.owner ?? 'gone'}`));
     const other = new OwnershipMachine();
     other.apply({ type: 'register', vm: 'vm7', host: 'c' });
     owner.held.hooks?.application.restore(other.encode());
-    assert.deepEqual(heard, ['vm7 c']);
+    assert.deepEqual(received, ['vm7 c']);
     assert.deepEqual(
       owner.ownership.list().map(({ vm }) => vm),
       ['vm7'],
@@ -250,9 +250,9 @@ describe('the stored boot record of the ownership actor', () => {
   it('keeps the initial voters even if the configuration changes later', async () => {
     const storage = new MemoryStorage(setImmediate);
     await begin(storage);
-    const { initialVoters, isJoined, seat } = await begin(storage, ['a', 'b']);
+    const { initialVoters, isJoined, replicaIdentity } = await begin(storage, ['a', 'b']);
     assert.deepEqual(
-      { initialVoters, isJoined, seat },
+      { initialVoters, isJoined, seat: replicaIdentity },
       { initialVoters: VOTERS, isJoined: true, seat: null },
     );
   });
@@ -260,7 +260,7 @@ describe('the stored boot record of the ownership actor', () => {
   it('is refused as corrupt if it is malformed', async () => {
     const storage = new MemoryStorage(setImmediate);
     const value = new TextEncoder().encode('{"life":"many"}');
-    await promised<void>((done) => storage.put('owner/life', value, done));
+    await toPromise<void>((done) => storage.put('owner/life', value, done));
     await assert.rejects(begin(storage), { code: 'ERR_DWCP_CORRUPT' });
   });
 });

@@ -136,7 +136,7 @@ describe('a Raft message is refused', () => {
 
   it('only with a protocol error, never an exception, for random or mutated bytes', () => {
     let refused = 0;
-    const look = (frame: Uint8Array): void => {
+    const inspect = (frame: Uint8Array): void => {
       let envelope: dwcp.IEnvelope;
       try {
         envelope = dwcp.Envelope.decode(frame);
@@ -148,13 +148,13 @@ describe('a Raft message is refused', () => {
       refused += 1;
       assert.equal(outcome.error.code, 'ERR_DWCP_PROTOCOL');
     };
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), look), { numRuns: 3_000 });
+    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), inspect), { numRuns: 3_000 });
     const mutated = fc.tuple(someMessage(), fc.array(fc.tuple(fc.nat(), fc.nat(255))), fc.nat());
     fc.assert(
       fc.property(mutated, ([message, changes, cut]) => {
         const frame = frameOf(message);
         for (const [at, byte] of changes) frame[at % frame.length] = byte;
-        look(cut % 4 === 0 ? frame.subarray(0, cut % frame.length) : frame);
+        inspect(cut % 4 === 0 ? frame.subarray(0, cut % frame.length) : frame);
       }),
       { numRuns: 5_000 },
     );
@@ -185,7 +185,7 @@ describe("a Raft message that passes the replica's validation", () => {
         let asked = 0;
         const step = (input: Input): void => {
           for (const effect of raft.step({ ...input, nowUs })) {
-            if (effect.type === 'persist') guard.wrote(effect);
+            if (effect.type === 'persist') guard.onPersist(effect);
             if ('token' in effect) asked = effect.token;
             if (effect.type === 'send') guard.sent(effect.message);
             if (effect.type === 'roleChanged' && effect.role === 'leader') led += 1;
@@ -211,7 +211,7 @@ describe("a Raft message that passes the replica's validation", () => {
             const frame = frameOf(message);
             const outcome = decodeFrame(frame, { ...ADDRESS, peer: message.from });
             assert.ok(outcome.ok && outcome.value?.type === 'message');
-            if (guard.lieIn(outcome.value.message) === null) step(outcome.value);
+            if (guard.implausibilityOf(outcome.value.message) === null) step(outcome.value);
           } else if (input['propose'] === true) {
             step({ type: 'propose', commands: [{ requestId: 1, data: Uint8Array.of(1) }] });
           } else if (input['elect'] === true) {

@@ -11,7 +11,7 @@ import { founder } from '../../src/protocols/raft/fresh.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { MemoryRaftLog } from './memory-raft-log.ts';
 import { Recorder, sha256 } from './replica-world.ts';
 
@@ -79,7 +79,7 @@ describe('Raft replicas on the nact runtime, with real timers', () => {
 
   function propose(name: string, text: string, timeoutMs: number | null): Promise<string> {
     const command = new TextEncoder().encode(text);
-    return promised<Uint8Array>((done) => {
+    return toPromise<Uint8Array>((done) => {
       const told = nodes.get(name)?.ref.tell({ type: 'propose', command, timeoutMs, done });
       assert.equal(told, 'accepted');
     }).then((bytes) => new TextDecoder().decode(bytes));
@@ -110,7 +110,7 @@ describe('Raft replicas on the nact runtime, with real timers', () => {
     await stop(last);
     await assert.rejects(propose(other, 'third', 400), { code: 'ERR_DWCP_NO_QUORUM' });
     const waits = propose(other, 'fourth', null);
-    const { waitingProposals } = await promised<ReplicaStatus>((done) => {
+    const { waitingProposals } = await toPromise<ReplicaStatus>((done) => {
       nodes.get(other)?.ref.tell({ type: 'status', done });
     });
     assert.equal(waitingProposals, 1);

@@ -46,9 +46,9 @@ class Log {
     const settled = this.machine.apply([{ kind: 'command', index, term: 1, data }]);
     for (const { requestId: request, outcome } of settled) {
       if (outcome.kind === 'opened') this.session = outcome.session;
-      this.proposals.settled(request, outcome);
+      this.proposals.onOutcome(request, outcome);
     }
-    if (!isSeen) this.proposals.passed();
+    if (!isSeen) this.proposals.isOvertakenBySnapshot();
   }
 
   forgetSession(): void {

@@ -10,11 +10,11 @@ import { DwcpError } from '../../src/util/errors.ts';
 class Ear<M> implements ActorRef<M> {
   readonly path = '/ear';
   readonly incarnation = 1;
-  readonly heard: M[] = [];
+  readonly received: M[] = [];
   answer: TellResult = 'accepted';
 
   tell(message: M): TellResult {
-    this.heard.push(message);
+    this.received.push(message);
     return this.answer;
   }
 }
@@ -24,13 +24,13 @@ const RAFT: LinkReport = {
   peer: 'b',
   envelope: { to: 'replica/owners', raftMessage: {} },
 };
-const MOVE: LinkReport = {
+const MIGRATION: LinkReport = {
   type: 'envelope',
   peer: 'b',
   envelope: { to: 'migration/m1', copied: {} },
 };
 
-function parts(): {
+function createFixture(): {
   node: Ear<LinkReport>;
   replica: Ear<ReplicaMessage>;
   links: PeerLinks;
@@ -50,25 +50,25 @@ function parts(): {
 }
 
 test("the router delivers Raft messages to the replica even while the node's mailbox is full", () => {
-  const { node, replica, router } = parts();
+  const { node, replica, router } = createFixture();
   node.answer = 'full';
   assert.equal(router.tell(RAFT), 'accepted');
-  assert.equal(router.tell(MOVE), 'full');
+  assert.equal(router.tell(MIGRATION), 'full');
   assert.deepEqual(
-    replica.heard.map(({ type }) => type),
+    replica.received.map(({ type }) => type),
     ['envelope'],
   );
-  assert.deepEqual(node.heard, [MOVE]);
+  assert.deepEqual(node.received, [MIGRATION]);
 });
 
 test('a message for a replica with a full mailbox is dropped without blocking the link', () => {
-  const { replica, router } = parts();
+  const { replica, router } = createFixture();
   replica.answer = 'full';
   assert.equal(router.tell(RAFT), 'accepted');
 });
 
 test("a replica's message is sent while the link is up, and dropped while the link is down", () => {
-  const { node, replica, links, link, router } = parts();
+  const { node, replica, links, link, router } = createFixture();
   const up = {
     type: 'linkUp',
     peer: 'b',
@@ -83,11 +83,11 @@ test("a replica's message is sent while the link is up, and dropped while the li
   router.tell({ type: 'linkDown', peer: 'b', error });
   links.send('b', { raftMessage: {} });
   assert.deepEqual(
-    link.heard.map(({ type }) => type),
+    link.received.map(({ type }) => type),
     ['send'],
   );
   assert.deepEqual(
-    [replica, node].map(({ heard }) => heard.map(({ type }) => type)),
+    [replica, node].map(({ received }) => received.map(({ type }) => type)),
     [
       ['linkUp', 'linkDown'],
       ['linkUp', 'linkDown'],
@@ -96,15 +96,15 @@ test("a replica's message is sent while the link is up, and dropped while the li
 });
 
 test('a message for an unregistered protocol is dropped without blocking the link', () => {
-  const { node, replica, router } = parts();
+  const { node, replica, router } = createFixture();
   node.answer = 'full';
   for (const to of ['gossip/1', '', 'migration-of-old']) {
     assert.equal(router.tell({ type: 'envelope', peer: 'b', envelope: { to } }), 'accepted');
   }
-  assert.deepEqual([node.heard, replica.heard], [[], []]);
+  assert.deepEqual([node.received, replica.received], [[], []]);
 });
 
 test('registering a second actor for the same address prefix throws', () => {
-  const { node, router } = parts();
+  const { node, router } = createFixture();
   assert.throws(() => router.register('replica', node, 'lose'), /two actors hear "replica"/);
 });

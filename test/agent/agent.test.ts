@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { pino } from 'pino';
 import { AdminClient } from '../../src/agent/admin-client.ts';
-import { type AgentParts, runAgent } from '../../src/agent/agent.ts';
+import { type AgentDependencies, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
@@ -59,7 +59,7 @@ test('an agent starts its node from the configuration, serves admin and health r
     };
     const node = new FakeNode();
     const started: StartNodeOptions[] = [];
-    const parts: AgentParts = {
+    const dependencies: AgentDependencies = {
       startNode: (options) => {
         started.push(options);
         return Promise.resolve(node);
@@ -67,10 +67,10 @@ test('an agent starts its node from the configuration, serves admin and health r
       makeGuest: () => assert.fail('no guest was asked for'),
       logger: pino({ level: 'silent' }),
     };
-    const agent = await runAgent(config, parts);
+    const agent = await runAgent(config, dependencies);
     const { peers, identity: _files, dataDir, logger, ...told } = started[0] ?? assert.fail();
     assert.deepEqual(peers, [{ id: 'b', host: '127.0.0.1', port: 1 }]);
-    assert.ok(dataDir === config.dataDir && logger === parts.logger);
+    assert.ok(dataDir === config.dataDir && logger === dependencies.logger);
     assert.deepEqual(told, {
       id: 'a',
       listen: LOOPBACK,

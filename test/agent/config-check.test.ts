@@ -20,8 +20,8 @@ const identity = saveNode(directory, await issueNode(await createAuthority(), 'a
 writeFileSync(file, JSON.stringify({ id: 'a', listen: '127.0.0.1:0', dataDir: 'data', identity }));
 after(() => rmSync(directory, { recursive: true }));
 
-function config(...words: readonly string[]): string {
-  return execFileSync(process.execPath, [BIN, 'config', ...words], { encoding: 'utf8', env });
+function config(...args: readonly string[]): string {
+  return execFileSync(process.execPath, [BIN, 'config', ...args], { encoding: 'utf8', env });
 }
 
 test('config check lists the environment overrides of a valid file, and creates no data directory', () => {

@@ -15,9 +15,9 @@ function utf16(text: string, isLittle: boolean): Buffer {
 }
 
 describe('a configuration file', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-config-'));
-  const file = join(folder, 'agent.yaml');
-  after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-config-'));
+  const file = join(directory, 'agent.yaml');
+  after(() => rmSync(directory, { recursive: true }));
   const load = (bytes: Uint8Array | string): ReturnType<typeof loadAgentConfig> => {
     writeFileSync(file, bytes);
     return loadAgentConfig(file, {});

@@ -40,7 +40,7 @@ export class FakeNode implements DwcpNode {
   readonly address = { controlPort: 7000, bulkPort: 7001 };
   readonly events$: Subject<NodeEvent> = new Subject();
   readonly calls: unknown[][] = [];
-  flags: Flags = new NodeFlags('a').face(new OpenCalls());
+  flags: Flags = new NodeFlags('a').createFacade(new OpenCalls());
   guestList: GuestStatus[] = [
     {
       name: 'vm1',

@@ -5,7 +5,7 @@ import { pino } from 'pino';
 import { logLineForJournal, logLineForPeople } from '../../src/agent/log/line.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
-function said(write: (logger: pino.Logger) => void): string {
+function captureLog(write: (logger: pino.Logger) => void): string {
   const lines: string[] = [];
   const stream = { write: (line: string) => void lines.push(logLineForPeople(line.trimEnd())) };
   write(pino({ base: { node: 'host-a' } }, stream));
@@ -14,11 +14,11 @@ function said(write: (logger: pino.Logger) => void): string {
 
 test("a log line shows the host, the message and its fields, without the logger's metadata", () => {
   assert.equal(
-    said((logger) => logger.info('read the identity')),
+    captureLog((logger) => logger.info('read the identity')),
     'host-a: read the identity',
   );
   assert.equal(
-    said((logger) => logger.warn({ peers: ['b', 'c'], round: 2 }, 'no encryption')),
+    captureLog((logger) => logger.warn({ peers: ['b', 'c'], round: 2 }, 'no encryption')),
     'warning host-a: no encryption (peers b c, round 2)',
   );
 });
@@ -26,17 +26,17 @@ test("a log line shows the host, the message and its fields, without the logger'
 test('a dwcp error is logged with its hint, and any other error with its stack trace', () => {
   const coded = new DwcpError('ERR_DWCP_LISTEN', 'port 1 is taken', { hint: 'Free the port.' });
   assert.equal(
-    said((logger) => logger.error({ err: coded }, 'no metrics')),
+    captureLog((logger) => logger.error({ err: coded }, 'no metrics')),
     'ERROR host-a: no metrics: ERR_DWCP_LISTEN: port 1 is taken\n  Free the port.',
   );
-  const other = said((logger) => logger.error({ err: new RangeError('too far') }, 'crashed'));
+  const other = captureLog((logger) => logger.error({ err: new RangeError('too far') }, 'crashed'));
   assert.match(other, /^ERROR host-a: crashed: RangeError: too far\n +at .*log-line/);
 });
 
 test('control characters in logged names are escaped, and non-JSON lines pass through unchanged', () => {
   const name = 'vm\u001b[2J\r\u0007';
   assert.equal(
-    said((logger) => logger.info({ guest: name }, 'moves')),
+    captureLog((logger) => logger.info({ guest: name }, 'moves')),
     'host-a: moves (guest vm\\x1b[2J\\x0d\\x07)',
   );
   assert.equal(logLineForPeople('Segmentation fault: größer'), 'Segmentation fault: größer');

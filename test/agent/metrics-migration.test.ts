@@ -105,7 +105,7 @@ function agent(id: 'a' | 'b'): RunningAgent {
   return found;
 }
 
-async function look(): Promise<{ readonly a: Scrape; readonly b: Scrape }> {
+async function scrapeBoth(): Promise<{ readonly a: Scrape; readonly b: Scrape }> {
   const [a, b] = await Promise.all([
     scrape(agent('a').metricsPort),
     scrape(agent('b').metricsPort),
@@ -114,12 +114,12 @@ async function look(): Promise<{ readonly a: Scrape; readonly b: Scrape }> {
   return { a, b };
 }
 
-async function lookUntil(holds: (now: { a: Scrape; b: Scrape }) => boolean, what: string) {
-  const lookOnce = async () => {
-    const now = await look();
+async function scrapeUntil(holds: (now: { a: Scrape; b: Scrape }) => boolean, what: string) {
+  const scrapeOnce = async () => {
+    const now = await scrapeBoth();
     return holds(now) && now;
   };
-  return await until(lookOnce, what, { everyMs: 50, seen: () => seen.at(-1) });
+  return await until(scrapeOnce, what, { everyMs: 50, seen: () => seen.at(-1) });
 }
 
 /** All values that a series had, in order. */
@@ -129,20 +129,20 @@ function values(side: 'a' | 'b', name: string): readonly number[] {
 
 test('link metrics report the connection, its stream count and its mode', async () => {
   const up = 'dwcp_link_connected{peer="b"}';
-  await lookUntil(({ a, b }) => {
+  await scrapeUntil(({ a, b }) => {
     return a.series.get(up) === 1 && b.series.get('dwcp_link_streams{peer="a"}') === 2;
   }, 'a link with its streams');
-  const { a } = await look();
+  const { a } = await scrapeBoth();
   assert.equal(a.series.get('dwcp_link_mode{peer="b",mode="datacenter"}'), 1);
   assert.equal(a.series.get('dwcp_link_changes_total{peer="b",change="peerUp"}'), 1);
 });
 
 test('metrics on the source and the destination track a migration from start to finish', async () => {
   const { node } = agent('a');
-  await lookUntil(({ a }) => a.series.get('dwcp_group_has_leader') === 1, 'a leader');
+  await scrapeUntil(({ a }) => a.series.get('dwcp_group_has_leader') === 1, 'a leader');
   const options = { memoryBytes: MEMORY_BYTES, dirtyBytesPerSec: DIRTY_BYTES_PER_SEC };
   const guest = await node.adopt(memoryGuest({ name: 'vm', ...options }));
-  await lookUntil(
+  await scrapeUntil(
     ({ a }) => (a.series.get('dwcp_guest_operations{guest="vm"}') ?? 0) > 0,
     'a guest that works',
   );
@@ -154,9 +154,9 @@ test('metrics on the source and the destination track a migration from start to 
   });
   const of = (name: string) => `${name}{migration="${session.id}",guest="vm"}`;
   const remaining = () => values('a', of('dwcp_migration_remaining_bytes'));
-  await lookUntil(() => new Set(remaining()).size > 3, 'remaining bytes that shrink');
+  await scrapeUntil(() => new Set(remaining()).size > 3, 'remaining bytes that shrink');
   await node.setMigrationBandwidth(session.id, LINK_BYTES_PER_SEC);
-  await lookUntil(() => isOver, 'the end of the move');
+  await scrapeUntil(() => isOver, 'the end of the move');
   assert.equal((await receipt).verified, true);
 
   assert.ok(values('a', 'dwcp_migrations_running{side="source"}').includes(1));
@@ -175,7 +175,7 @@ test('metrics on the source and the destination track a migration from start to 
   const limit = 'dwcp_link_max_bandwidth_bytes_per_second{peer="b"}';
   assert.ok(values('a', limit).includes(HELD_BYTES_PER_SEC), values('a', limit).join(' '));
 
-  const { a, b } = await lookUntil(
+  const { a, b } = await scrapeUntil(
     (now) =>
       now.b.series.get('dwcp_migrations_running{side="destination"}') === 0 &&
       (now.b.series.get('dwcp_guest_longest_gap_seconds{guest="vm"}') ?? 0) > 0,
@@ -206,10 +206,10 @@ test('alerts and dashboards use only exported metrics, and cover all of them exc
   const during = seen.find(({ a }) => a.series.get('dwcp_migrations_running{side="source"}') === 1);
   assert.ok(during !== undefined);
   const { declared } = during.a;
-  const folder = new URL('../../../monitoring/', import.meta.url);
-  const boards = readdirSync(new URL('dashboards', folder)).map((name) => `dashboards/${name}`);
+  const directory = new URL('../../../monitoring/', import.meta.url);
+  const boards = readdirSync(new URL('dashboards', directory)).map((name) => `dashboards/${name}`);
   const texts = ['alerts.yml', ...boards].map((name) =>
-    readFileSync(new URL(name, folder), 'utf8'),
+    readFileSync(new URL(name, directory), 'utf8'),
   );
   const named = new Set(
     texts
@@ -229,13 +229,13 @@ test('a link mode change is counted on both hosts', async () => {
   await agent('a').node.setLinkMode('b', 'internet');
   const changes = (peer: string) =>
     `dwcp_link_mode_changes_total{peer="${peer}",to="internet",outcome="agreed"}`;
-  await lookUntil(
+  await scrapeUntil(
     (now) => now.a.series.get(changes('b')) === 1 && now.b.series.get(changes('a')) === 1,
     changes('b'),
   );
   // A mode change is counted when both hosts agree on it, but takes effect later.
   const mode = 'dwcp_link_mode{peer="b",mode="internet"}';
-  await lookUntil(({ a }) => a.series.get(mode) === 1, mode);
+  await scrapeUntil(({ a }) => a.series.get(mode) === 1, mode);
 });
 
 test('a VM that dies is counted as a fault with its error code', async () => {
@@ -243,7 +243,7 @@ test('a VM that dies is counted as a fault with its error code', async () => {
   assert.ok(guest !== undefined);
   process.kill(guest.pid, 'SIGKILL');
   const fault = 'dwcp_faults_total{code="ERR_DWCP_GUEST_FAILED"}';
-  await lookUntil(({ b }) => b.series.get(fault) === 1, fault);
+  await scrapeUntil(({ b }) => b.series.get(fault) === 1, fault);
   assert.equal(values('b', 'dwcp_guests{state="running"}').at(-1), 0);
 });
 

@@ -189,7 +189,7 @@ test('metrics report convicted and suspected hosts, a stuck cluster and a runnin
     missing: [],
     waiting: { count: 1, bytes: 1 },
     isOutside: false,
-    haltedBy: null,
+    haltReason: null,
   });
   const cluster = {
     identity: 'ab'.repeat(16),

@@ -24,9 +24,11 @@ test('plans, placement verdicts and forecasts round-trip through the admin wire 
 });
 
 test('a decoded message has every field in the order of the proto, with defaults for absent ones', () => {
-  const { moves } = received('runPlan', { moves: [{ vm: 'vm1', hold: { downtimeMs: 0 } }] });
+  const { moves: migrations } = received('runPlan', {
+    moves: [{ vm: 'vm1', hold: { downtimeMs: 0 } }],
+  });
   assert.equal(
-    JSON.stringify(moves),
+    JSON.stringify(migrations),
     '[{"vm":"vm1","from":"","to":"","memoryBytes":0,"state":"","problem":null,"estimate":null,"warnings":[],"retries":0,' +
       '"hold":{"isHolding":false,"downtimeMs":0,"cutoverAt":null,"isCuttingOver":false,"problem":null}}]',
   );

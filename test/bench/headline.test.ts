@@ -14,7 +14,7 @@ import { floorsOf, verdictsWithFloor } from '../../bench/headline/floors.ts';
 import { cachedGuest } from '../../bench/headline/guest-cache.ts';
 import { caseResult } from '../../bench/headline/results.ts';
 import { runInTurns, type SideRuns } from '../../bench/headline/rounds.ts';
-import type { VmMove } from '../../bench/migration/qemu-run.ts';
+import type { VmMigration } from '../../bench/migration/qemu-run.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 const MIB = 2 ** 20;
@@ -27,7 +27,7 @@ const WORKLOAD: Workload = {
   channels: [2],
 };
 
-function moveOf(runningMs: number, downtimeMs = 100, agentBytes = 0): VmMove {
+function fakeMigration(runningMs: number, downtimeMs = 100, agentBytes = 0): VmMigration {
   const cpuMs = { sourceAgent: 1, destinationAgent: 1, sourceQemu: 1, destinationQemu: 1 };
   const times = { runningMs, wholeMs: runningMs, totalMs: runningMs, downtimeMs };
   const timeline = { beforeFirstPageMs: 10, copyMs: runningMs - 30, pauseMs: 20, afterwardsMs: 0 };
@@ -43,7 +43,7 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
     name,
     migrate: async () => {
       if (order.push(name) === 1) throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'once');
-      return moveOf(runningMs);
+      return fakeMigration(runningMs);
     },
   });
   const sides = [
@@ -53,7 +53,11 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
   ];
   const runs = await runInTurns(sides, 3, () => {});
   assert.equal(order.join(''), 'ooxabc' + 'bco' + 'ob');
-  const summary = runs.map(({ name, moves, failures }) => [name, moves.length, failures]);
+  const summary = runs.map(({ name, moves: migrations, failures }) => [
+    name,
+    migrations.length,
+    failures,
+  ]);
   assert.deepEqual(summary, [
     ['o', 3, 1],
     ['x', 1, 0],
@@ -67,12 +71,17 @@ test('the private RAM case reports the worse of its encrypted and unencrypted ru
     ours,
     ...peers.slice(0, 1).map(({ peer }) => peer),
   ]);
-  const runsOf = (moves: readonly VmMove[]): SideRuns[] =>
+  const runsOf = (migrations: readonly VmMigration[]): SideRuns[] =>
     keys.flatMap((side, at) => [
-      { key: keyOf(side), name: side.name, moves: moves.slice(at, at + 1), failures: 0 },
+      { key: keyOf(side), name: side.name, moves: migrations.slice(at, at + 1), failures: 0 },
     ]);
-  const sides = runsOf([moveOf(2000, 150, 130 * MIB), moveOf(8000), moveOf(3000), moveOf(2000)]);
-  const small = runsOf([moveOf(1, 1, 100 * MIB)]);
+  const sides = runsOf([
+    fakeMigration(2000, 150, 130 * MIB),
+    fakeMigration(8000),
+    fakeMigration(3000),
+    fakeMigration(2000),
+  ]);
+  const small = runsOf([fakeMigration(1, 1, 100 * MIB)]);
   const result = caseResult(of, { sides, small }, 3072 * MIB);
   assert.match(result.case, /^private-ram: .*encryption off/);
   assert.deepEqual(
@@ -88,7 +97,12 @@ test('each benchmark case is judged against its first competitor, and reports it
     const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
     const sides = of.matches
       .flatMap(({ ours, peers }) => [ours, ...peers.map(({ peer }) => peer)])
-      .map((side) => ({ key: keyOf(side), name: side.name, moves: [moveOf(100)], failures: 0 }));
+      .map((side) => ({
+        key: keyOf(side),
+        name: side.name,
+        moves: [fakeMigration(100)],
+        failures: 0,
+      }));
     const result = caseResult(of, { sides, small: [] }, 0);
     const costs = result.details?.filter(({ unit }) => unit === 's/GB');
     assert.deepEqual(
@@ -113,8 +127,8 @@ test('the floor measurement does not change a missed time target, and its ratio 
   const of = caseOf('unencrypted', WORKLOAD);
   const [{ ours, peers } = assert.fail()] = of.matches;
   const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
-    const moves = times.map((ms) => moveOf(ms));
-    return { key: keyOf(side), name: side.name, moves, failures: 0 };
+    const migrations = times.map((ms) => fakeMigration(ms));
+    return { key: keyOf(side), name: side.name, moves: migrations, failures: 0 };
   };
   const others = [
     runsOf(ours, [1200, 2400, 1500]),

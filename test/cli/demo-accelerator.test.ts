@@ -9,8 +9,8 @@ const MACHINES = {
   none: { firmware: async () => 'no such file', linux: () => assert.fail('Linux was tried') },
 };
 
-async function chosen(machine: keyof typeof MACHINES, wish: Partial<RequestedAccelerator>) {
-  const whole = { accel: 'auto', prefersLinux: false, ...wish } as const;
+async function chosen(machine: keyof typeof MACHINES, options: Partial<RequestedAccelerator>) {
+  const whole = { accel: 'auto', prefersLinux: false, ...options } as const;
   const { accel, system, accelReason } = await chooseAccelerator(whole, MACHINES[machine]);
   return `${system} under ${accel}: ${accelReason}`;
 }
@@ -25,8 +25,8 @@ test('the demo uses KVM where it works, and gives the reason when it falls back'
 });
 
 test('--accel auto emulates Linux if the demo needs Linux and Linux does not boot under KVM', async () => {
-  for (const wish of [{ disk: true }, { prefersLinux: true }]) {
-    assert.match(await chosen('paravirtual', wish), /^linux under tcg: Linux does not boot/);
+  for (const options of [{ disk: true }, { prefersLinux: true }]) {
+    assert.match(await chosen('paravirtual', options), /^linux under tcg: Linux does not boot/);
   }
 });
 
@@ -37,8 +37,8 @@ test('--accel kvm never falls back to emulation', async () => {
     code,
     hint: /--disk/,
   });
-  const wish = { accel: 'kvm', prefersLinux: true } as const;
-  assert.match(await chosen('paravirtual', wish), /^firmware under kvm/);
+  const options = { accel: 'kvm', prefersLinux: true } as const;
+  assert.match(await chosen('paravirtual', options), /^firmware under kvm/);
 });
 
 test("the KVM probe succeeds when the guest prints its first tick, and otherwise returns QEMU's error", async () => {

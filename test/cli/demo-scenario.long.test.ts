@@ -15,7 +15,7 @@ const OPTIONS: DemoOptions = {
   profile: 'v3',
   guestOptions: {},
   watch: null,
-  say: () => {},
+  report: () => {},
   onProgress: () => {},
   appliedWithinMs: 200,
 };
@@ -27,13 +27,13 @@ function clusterOf({
   verified = true as boolean | null,
   log = 'b',
 } = {}) {
-  let moved = false;
+  let hasMigrated = false;
   let operations = 100;
   const [base] = new FakeNode().guestList;
   assert.ok(base?.workload);
   const workload = base.workload;
   const guest = (epoch: number): GuestStatus => {
-    operations += freeze && moved ? 0 : 10;
+    operations += freeze && hasMigrated ? 0 : 10;
     return { ...base, name: 'demo', epoch, workload: { ...workload, operations } };
   };
   const clientOf = (id: string): DemoClient => ({
@@ -50,15 +50,17 @@ function clusterOf({
       heldMigrations: [],
       warnings: [],
       dirtyTracking: 'rehash',
-      owners: [{ vm: 'demo', owner: moved ? log : 'a', epoch: moved ? 2 : 1, movingTo: null }],
+      owners: [
+        { vm: 'demo', owner: hasMigrated ? log : 'a', epoch: hasMigrated ? 2 : 1, movingTo: null },
+      ],
     }),
     guests: async () => {
-      if (id === 'a' && (!moved || keep)) return [guest(1)];
-      return id === 'b' && moved ? [guest(2)] : [];
+      if (id === 'a' && (!hasMigrated || keep)) return [guest(1)];
+      return id === 'b' && hasMigrated ? [guest(2)] : [];
     },
     startGuest: async () => guest(1),
     migrate: async () => {
-      moved = true;
+      hasMigrated = true;
       return { ...RECEIPT, verified, postcopy: verified === null };
     },
   });
@@ -141,9 +143,9 @@ describe('the demo scenario', { concurrency: true }, () => {
       return answer === 'no leader' ? { ...told, group: { ...told.group, leader: null } } : told;
     };
     const { startGuest } = a;
-    a.startGuest = (...words) => {
+    a.startGuest = (...args) => {
       assert.deepEqual(answers, [], 'it was started too early');
-      return startGuest(...words);
+      return startGuest(...args);
     };
     assert.equal((await runDemo(cluster, OPTIONS)).verified, true);
   });

@@ -40,7 +40,7 @@ const FILES: Readonly<Record<string, string>> = {
   '/proc/sys/net/mptcp/enabled': '1',
   '/sys/class/infiniband/mlx5_0/ports/1/state': '4: ACTIVE',
 };
-const FOLDERS: Readonly<Record<string, readonly string[]>> = {
+const DIRECTORIES: Readonly<Record<string, readonly string[]>> = {
   '/sys/class/infiniband': ['mlx5_0'],
 };
 
@@ -55,21 +55,21 @@ const RDMA_PORT = {
 
 type Differences = Partial<Omit<DoctorHost, 'readText' | 'names'>> & {
   readonly files?: Readonly<Record<string, string>>;
-  readonly folders?: Readonly<Record<string, readonly string[]>>;
+  readonly directories?: Readonly<Record<string, readonly string[]>>;
   readonly qemu?: typeof QEMU | null;
   readonly kvm?: ProgramEnd;
   readonly programs?: (program: Program) => void;
 };
 
 function fakeHost(differences: Differences = {}): DoctorHost {
-  const { files, folders, qemu = QEMU, kvm = TRIED_KVM, programs, ...rest } = differences;
+  const { files, directories, qemu = QEMU, kvm = TRIED_KVM, programs, ...rest } = differences;
   return {
     nodeVersion: 'v20.1.0',
     kernelRelease: '6.12.1',
     isRoot: true,
     cpuModels: ['Fast', 'Fast'],
     readText: (path) => ({ ...FILES, ...files })[path] ?? null,
-    names: (path) => ({ ...FOLDERS, ...folders })[path] ?? [],
+    names: (path) => ({ ...DIRECTORIES, ...directories })[path] ?? [],
     realPath: (path) => path,
     access: () => 'usable',
     run: (program) => {
@@ -96,7 +96,7 @@ function diagnose(differences: Differences): ReadonlyMap<string, Finding> {
 
 const OFF = { succeeded: false, output: '', errors: '' };
 const WITHOUT_RDMA = {
-  folders: { '/sys/class/infiniband': [] },
+  directories: { '/sys/class/infiniband': [] },
   rdmaPorts: () => ({ ports: [], why: 'this machine has no RDMA device' }),
 };
 
@@ -153,7 +153,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'a systemd that cannot create a scope',
-    { folders: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, errors: 'No bus' }) },
+    { directories: { '/run/systemd': ['system'] }, run: () => ({ ...OFF, errors: 'No bus' }) },
     'cgroup v2 freezer',
     'warn',
     /cannot create a scope \(No bus\)/,
@@ -340,7 +340,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   [
     'a missing RDMA device with kernel modules',
     {
-      folders: { ...WITHOUT_RDMA.folders, '/lib/modules/6.12.1': ['kernel'] },
+      directories: { ...WITHOUT_RDMA.directories, '/lib/modules/6.12.1': ['kernel'] },
     },
     'RDMA devices',
     'missing',

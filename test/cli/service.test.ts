@@ -4,9 +4,9 @@ import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { dismissed } from '../../src/actors/consensus/owner-records.ts';
-import { EXIT_PERMANENT } from '../../src/agent/life/exit-status.ts';
-import { ServiceManager } from '../../src/agent/life/service-manager.ts';
+import { hostRemovedError } from '../../src/actors/consensus/owner-records.ts';
+import { EXIT_PERMANENT } from '../../src/agent/lifecycle/exit-status.ts';
+import { ServiceManager } from '../../src/agent/lifecycle/service-manager.ts';
 import { systemdUnit } from '../../src/cli/systemd-unit.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
@@ -58,5 +58,5 @@ test('only an error that a restart cannot fix keeps systemd from restarting the 
   assert.equal(manager.failed(new TypeError('a bug')), 1);
   manager.ready('');
   assert.equal(manager.failed(new DwcpError('ERR_DWCP_STORAGE', 'the disk failed')), 1);
-  assert.equal(manager.failed(dismissed('a')), EXIT_PERMANENT);
+  assert.equal(manager.failed(hostRemovedError('a')), EXIT_PERMANENT);
 });

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-ticks-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-ticks-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 /** Writes the guest's serial output for two hosts, and returns the watch that read it. */
 async function watched(name: string, source: string, target: string): Promise<TickWatch> {
-  const [a, b] = [join(folder, name, 'a'), join(folder, name, 'b')];
+  const [a, b] = [join(directory, name, 'a'), join(directory, name, 'b')];
   const serial = (dataDir: string, text: string) => {
     mkdirSync(join(dataDir, 'qemu-guests', 'one'), { recursive: true });
     appendFileSync(join(dataDir, 'qemu-guests', 'one', 'serial'), text);

@@ -9,7 +9,7 @@ import protobuf from 'protobufjs';
 
 export interface AdminFiles {
   /** The directory with the client certificate, its key and the CA certificate. */
-  readonly folder: string;
+  readonly directory: string;
   readonly agent: string;
   readonly port: number;
 }
@@ -20,11 +20,11 @@ export class SavedAdmin {
   readonly #client: Client;
   readonly #service: protobuf.Service;
 
-  constructor({ folder, agent, port }: AdminFiles) {
+  constructor({ directory, agent, port }: AdminFiles) {
     const proto = new URL('../../../test/compat/saved/admin.proto', import.meta.url);
     const { root } = protobuf.parse(readFileSync(proto, 'utf8'), { keepCase: true });
     this.#service = root.resolveAll().lookupService('dwcp.Admin');
-    const file = (name: string): Buffer => readFileSync(join(folder, name));
+    const file = (name: string): Buffer => readFileSync(join(directory, name));
     const mine = credentials.createSsl(
       file('ca.pem'),
       file('operator.key.pem'),

@@ -154,18 +154,18 @@ test("migrate accepts the earlier release's flags, and prints progress and then 
 test('a running migration can be limited and cancelled, and migrate then fails with ERR_DWCP_CANCELLED', async () => {
   await group.guest('host-a', 'slow', { memoryBytes: 64 * 2 ** 20 });
   const args = ['migrate', 'slow', '--to', 'host-c', '--max-bandwidth', '1MiB/s'] as const;
-  const moving = group.ask('host-a', ...args);
+  const migration = group.ask('host-a', ...args);
   const id = await until(async () => {
     const { documents } = await group.ask('host-a', 'migrations');
-    const moves = documents[0] as { guest: string; phase: string; migrationId: string }[];
-    const found = moves.find(({ guest, phase }) => guest === 'slow' && phase === 'precopy');
+    const migrations = documents[0] as { guest: string; phase: string; migrationId: string }[];
+    const found = migrations.find(({ guest, phase }) => guest === 'slow' && phase === 'precopy');
     return found?.migrationId ?? null;
   }, 'the move runs');
   const limited = await group.ask('host-a', 'limit', id, '--max-bandwidth', '2MiB/s');
   assertDone(limited, { migrationId: id, maxBandwidth: 2 ** 21 });
   const cancelled = await group.ask('host-a', 'cancel', id);
   assert.deepEqual(cancelled.documents, [{ migrationId: id, cancelled: true }]);
-  assertFailed(await moving, 'ERR_DWCP_CANCELLED');
+  assertFailed(await migration, 'ERR_DWCP_CANCELLED');
 });
 
 test('the mode and limit commands force a link mode, restore auto mode and set a bandwidth limit', async () => {
@@ -185,7 +185,7 @@ test('the mode and limit commands force a link mode, restore auto mode and set a
 });
 
 test('failures keep their codes and exit statuses', async () => {
-  const nobody = join(group.folder, 'nobody.qmp');
+  const nobody = join(group.directory, 'nobody.qmp');
   const asked: readonly (readonly [Promise<Reply>, string, number?])[] = [
     [group.ask('host-a', 'migrate', 'nosuch', '--to', 'host-b'), 'ERR_DWCP_GUEST_UNKNOWN'],
     [group.ask('host-a', 'cancel', 'nosuch'), 'ERR_DWCP_MIGRATION_UNKNOWN'],
@@ -203,8 +203,8 @@ test('a client built from the old admin.proto reads the status, migrates a VM an
   context.after(() => admin.close());
   assertLike(await admin.ask('Status'), { node: '', control_port: 0, group: { voters: [''] } });
   await admin.ask('SetMaxBandwidth', { peer: 'host-c', bytes_per_sec: 5e8 });
-  const wish = { guest: 'vm', to: 'host-c', max_downtime_ms: 3000, verify: 'after' };
-  const events = await admin.all('Migrate', wish);
+  const request = { guest: 'vm', to: 'host-c', max_downtime_ms: 3000, verify: 'after' };
+  const events = await admin.all('Migrate', request);
   assert.deepEqual([events[0]?.['event'], events.at(-1)?.['event']], ['progress', 'receipt']);
   assertLike(events.at(-1)?.['receipt'], { verified: true, migration_id: '' });
   await assert.rejects(admin.ask('Cancel', { migration_id: 'nosuch' }), (error) => {

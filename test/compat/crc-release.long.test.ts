@@ -29,14 +29,14 @@ for (const { vm, args, hasDisk, there, back } of [
     // In internet mode the link encodes pages, so they are sent as deltas and copies, and staged if
     // the destination supports it.
     const group = await Group.onSaved('group.tar.gz', { qemu, link: { mode: 'internet' } });
-    const watch = new TickWatch(HOSTS.map((host) => join(group.folder, 'data', host)));
+    const watch = new TickWatch(HOSTS.map((host) => join(group.directory, 'data', host)));
     context.after(() => {
       watch.close();
       return group.close();
     });
     await Promise.all(HOSTS.map((host) => group.start(host, host === NEW ? undefined : program)));
     await group.gathered();
-    const image = join(group.folder, 'disk.raw');
+    const image = join(group.directory, 'disk.raw');
     writeFileSync(image, randomBytes(2 ** 18));
     const drive = hasDisk ? ['-drive', `id=vda,if=virtio,format=raw,file=${image}`] : [];
     await group.startGuest(OLD, 'qemu', 'counter', { args: [...args, ...drive] });

@@ -38,14 +38,14 @@ export interface GuestOptions {
 }
 
 export class Group {
-  readonly folder: string = mkdtempSync(join(tmpdir(), 'dwcp-compat-'));
+  readonly directory: string = mkdtempSync(join(tmpdir(), 'dwcp-compat-'));
   readonly #agents = new Map<Host, ChildProcess>();
   #ports: readonly number[] = [];
 
   /** Creates a cluster with empty data directories. */
   static async fresh(more: object = {}): Promise<Group> {
     const group = await Group.onSaved('group.tar.gz', more);
-    rmSync(join(group.folder, 'data'), { recursive: true });
+    rmSync(join(group.directory, 'data'), { recursive: true });
     return group;
   }
 
@@ -55,7 +55,7 @@ export class Group {
    */
   static async onSaved(archive: string, more: object = {}): Promise<Group> {
     const group = new Group();
-    execFileSync('tar', ['-C', group.folder, '-xzf', join(SAVED, archive)]);
+    execFileSync('tar', ['-C', group.directory, '-xzf', join(SAVED, archive)]);
     group.#ports = await freePorts(HOSTS.length * PORTS_EACH);
     for (const name of [...HOSTS, 'operator']) await group.dwcp('keys', 'issue', name);
     await group.dwcp('keys', 'crl');
@@ -74,7 +74,7 @@ export class Group {
   }
 
   run(program: string, args: readonly string[]): Promise<Reply> {
-    const options = { cwd: this.folder, timeout: ENDED_WITHIN_MS, env: environment() };
+    const options = { cwd: this.directory, timeout: ENDED_WITHIN_MS, env: environment() };
     return new Promise((resolve) => {
       execFile(process.execPath, [program, ...args, '--json'], options, (error, stdout, stderr) => {
         const documents = stdout.split('\n').flatMap((line) => {
@@ -98,7 +98,7 @@ export class Group {
     const args = [program, 'agent', '--json', '--config', `${host}.yaml`];
     const stdio = ['ignore', 'pipe', 'inherit'] as const;
     const agent = spawn(process.execPath, args, {
-      cwd: this.folder,
+      cwd: this.directory,
       env: environment(),
       stdio: [...stdio],
     });
@@ -116,8 +116,8 @@ export class Group {
       listen: addressOf(id),
       peers: HOSTS.filter((peer) => peer !== id).map((peer) => ({ id: peer, ...addressOf(peer) })),
       group: { voters: HOSTS, electionMs: 2000 },
-      dataDir: join(this.folder, 'data', id),
-      identity: identityFiles(join(this.folder, 'dwcp-keys', id), id),
+      dataDir: join(this.directory, 'data', id),
+      identity: identityFiles(join(this.directory, 'dwcp-keys', id), id),
       ...more,
     });
   }
@@ -134,8 +134,8 @@ export class Group {
   }
 
   admin(host: Host): SavedAdmin {
-    const folder = join(this.folder, 'dwcp-keys/operator');
-    return new SavedAdmin({ folder, agent: host, port: this.port(host, 'admin') });
+    const directory = join(this.directory, 'dwcp-keys/operator');
+    return new SavedAdmin({ directory, agent: host, port: this.port(host, 'admin') });
   }
 
   /** Starts a self-checking memory guest. Resolves with its process id once it runs. */
@@ -195,12 +195,12 @@ export class Group {
     for (const entry of readdirSync('/proc').filter((name) => /^\d+$/.test(name))) {
       try {
         const args = readFileSync(`/proc/${entry}/cmdline`, 'utf8');
-        if (args.includes(`${this.folder}/`)) process.kill(Number(entry), 'SIGKILL');
+        if (args.includes(`${this.directory}/`)) process.kill(Number(entry), 'SIGKILL');
       } catch {
         // The process ended meanwhile.
       }
     }
-    rmSync(this.folder, { recursive: true, force: true });
+    rmSync(this.directory, { recursive: true, force: true });
   }
 
   /**
@@ -239,7 +239,7 @@ export class Group {
       log: { level: 'error' },
       ...more,
     };
-    writeFileSync(join(this.folder, `${host}.yaml`), stringify(settings));
+    writeFileSync(join(this.directory, `${host}.yaml`), stringify(settings));
   }
 }
 

@@ -26,8 +26,8 @@ try {
   // Keep most pages zero, because the others do not compress and the archive is checked in.
   await group.guest('host-a', 'cached', { memoryBytes: 2 ** 20, zeroShare: 0.9 });
   await group.guest('host-c', 'claimed', { memoryBytes: 2 ** 20 });
-  const moved = await group.ask('host-a', 'migrate', 'cached', '--to', 'host-b');
-  if (moved.status !== 0) throw new Error(moved.stderr);
+  const migrationResult = await group.ask('host-a', 'migrate', 'cached', '--to', 'host-b');
+  if (migrationResult.status !== 0) throw new Error(migrationResult.stderr);
   await fillLog(group.admin('host-a'), group.admin('host-b'));
   for (const host of HOSTS) await group.guest(host, `last-${host}`, { memoryBytes: 2 ** 20 });
   const { owners, group: log } = await statusOf('host-b');
@@ -37,9 +37,9 @@ try {
     `${SAVED}snapshot.json`,
     `${JSON.stringify({ owners, log, cachedPages: contentCache?.pages }, null, 2)}\n`,
   );
-  const folders = ['data', 'cache-host-b', 'dwcp-keys', 'content.secret', 'revoked'];
-  const args = ['-C', group.folder, '--exclude=*.sock', '-Sczf', `${SAVED}snapshot.tar.gz`];
-  execFileSync('tar', [...args, ...folders]);
+  const directories = ['data', 'cache-host-b', 'dwcp-keys', 'content.secret', 'revoked'];
+  const args = ['-C', group.directory, '--exclude=*.sock', '-Sczf', `${SAVED}snapshot.tar.gz`];
+  execFileSync('tar', [...args, ...directories]);
 } finally {
   await group.close();
 }

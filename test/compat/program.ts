@@ -69,7 +69,7 @@ const everyOption: StartNodeOptions = {
 const embedded: MemoryGuestOptions = { name: 'vm1', memoryBytes: 2 ** 30, dirtyBytesPerSec: 1 };
 const running: QemuGuestOptions = { name: 'vm2', qmpPath: '/run/vm2.qmp', sharedDisks: ['/dev/a'] };
 const begun: QemuGuestOptions = { name: 'vm3', args: ['-m', '256'], qemu, sharedDisks: [] };
-const everyWish: MigrateOptions = {
+const allMigrateOptions: MigrateOptions = {
   to: 'host-b',
   maxDowntimeMs: 300,
   maxDowntimeCeilingMs: 1000,
@@ -89,7 +89,7 @@ export async function moveGuests(): Promise<void> {
   ];
   for (const guest of guests) {
     const name: string = await node.adopt(guest);
-    const session: MigrationSession = node.migrate(name, everyWish);
+    const session: MigrationSession = node.migrate(name, allMigrateOptions);
     session.progress$.subscribe((progress) => console.log(describeProgress(progress)));
     console.log(session.id, describeReceipt(await session.done));
     session.cancel();
@@ -165,8 +165,8 @@ export function look(node: DwcpNode): readonly unknown[] {
     ];
   });
   const { voters, leader, term, commitIndex, appliedIndex, problem }: GroupView = node.group();
-  const moves = node.migrations().map((move: MigrationStatus) => {
-    const { guest, from, to, side, error, receipt } = move;
+  const migrations = node.migrations().map((migration: MigrationStatus) => {
+    const { guest, from, to, side, error, receipt } = migration;
     return [
       guest,
       from,
@@ -174,12 +174,12 @@ export function look(node: DwcpNode): readonly unknown[] {
       side === 'source',
       error?.code,
       receipt?.guest,
-      describeProgress(move),
+      describeProgress(migration),
     ];
   });
   const group = [...voters, leader, problem, term + commitIndex + appliedIndex];
   const rest = [node.id, controlPort + bulkPort, ...node.warnings(), node.contentCache()?.pages];
-  return [guests, owners, peers, group, moves, rest];
+  return [guests, owners, peers, group, migrations, rest];
 }
 
 export function listen(node: DwcpNode): void {

@@ -28,7 +28,7 @@ test('a cluster keeps the VM definition quota of release 5b17db69 until its last
     } as const;
     return { vm: `domain-${at}`, definition, rules: null };
   });
-  const file = join(group.folder, 'backup.json');
+  const file = join(group.directory, 'backup.json');
   writeFileSync(file, encodeBackup({ cluster: 'lost', takenAtMs: 1, vms }));
   const countOn = async (host: Host): Promise<number> => {
     const { documents } = await group.ask(host, 'vm', 'list', '--defined');
@@ -42,7 +42,7 @@ test('a cluster keeps the VM definition quota of release 5b17db69 until its last
 
   // The older release sends and takes a backup as one message, in the same format.
   const asOlder = (...args: string[]) => group.run(program, [...args, '--config', 'host-a.yaml']);
-  const copy = join(group.folder, 'copy.json');
+  const copy = join(group.directory, 'copy.json');
   const exchanges = [
     await group.ask('host-c', 'backup', copy),
     await asOlder('restore', copy),

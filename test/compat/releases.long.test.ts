@@ -55,7 +55,7 @@ test("a QEMU VM migrates from the earlier release to this version and back, over
   const program = releaseProgram();
   if (typeof program !== 'string') return context.skip(program.whyNot);
   const group = await Group.onSaved('group.tar.gz', { qemu });
-  const watch = new TickWatch(HOSTS.map((host) => join(group.folder, 'data', host)));
+  const watch = new TickWatch(HOSTS.map((host) => join(group.directory, 'data', host)));
   context.after(() => {
     watch.close();
     return group.close();
@@ -67,7 +67,7 @@ test("a QEMU VM migrates from the earlier release to this version and back, over
   await group.startGuest('host-a', 'qemu', 'counter', { args: GUEST });
   await watch.ready();
 
-  const move = async (from: Host, to: Host): Promise<Record<string, unknown>> => {
+  const migrate = async (from: Host, to: Host): Promise<Record<string, unknown>> => {
     const args = ['migrate', 'counter', '--to', to, '--max-downtime', '5000'];
     const { status, stderr, documents } = await group.ask(from, ...args);
     assert.equal(status, 0, stderr);
@@ -76,8 +76,8 @@ test("a QEMU VM migrates from the earlier release to this version and back, over
     await countsOn(watch, 10);
     return receipt;
   };
-  await move('host-a', 'host-b');
-  const back = await move('host-b', 'host-a');
+  await migrate('host-a', 'host-b');
+  const back = await migrate('host-b', 'host-a');
   assert.equal(back['memory'], 'stream');
   assert.match(String(back['memoryReason']), /its release is older|direct-memory is off/);
 });
@@ -141,7 +141,7 @@ test('a cluster on release 35eca741 is upgraded host by host while VMs run, and 
 
   await group.stop('host-a');
   assert.match(JSON.stringify(await group.refusedStart('host-a', program)), /ERR_DWCP_CORRUPT/);
-  rmSync(join(group.folder, 'data/host-a'), { recursive: true });
+  rmSync(join(group.directory, 'data/host-a'), { recursive: true });
   await group.start('host-a', program);
   for (const host of ['host-a', 'host-b'] as const) {
     await statusOnce(host, `${host} says why there is no link`, ({ peers }) =>

@@ -11,13 +11,13 @@ test("a cluster started on an earlier release's data directories admits a new ho
   context.after(() => group.close());
   await Promise.all(HOSTS.map((host) => group.start(host)));
   await group.dwcp('keys', 'issue', 'host-d');
-  const key = (name: string): string => join(group.folder, 'dwcp-keys/host-d', name);
+  const key = (name: string): string => join(group.directory, 'dwcp-keys/host-d', name);
   await using newcomer = await startNode({
     id: 'host-d',
     peers: [],
     listen: { host: '127.0.0.1', port: 0 },
     group: { voters: [], join: true, electionMs: 2000 },
-    dataDir: join(group.folder, 'data/host-d'),
+    dataDir: join(group.directory, 'data/host-d'),
     identity: {
       certFile: key('host-d.pem'),
       keyFile: key('host-d.key.pem'),

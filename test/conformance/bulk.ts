@@ -11,10 +11,10 @@ import type { DwcpError } from '../../src/util/errors.ts';
 import {
   assertEqualMemory,
   MIB,
-  move,
   type Pair,
   type PairOptions,
   pairUp as plainPairUp,
+  transferPages,
 } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 
@@ -72,15 +72,15 @@ export function bulkSuite(arm: BulkArm): void {
   test('zero and random pages arrive bit-exact over four streams', async () => {
     const pair = await pairUp({ streams: 4 });
     try {
-      const moved = await move(pair, arm.bytes);
-      assertEqualMemory(moved);
+      const transferResult = await transferPages(pair, arm.bytes);
+      assertEqualMemory(transferResult);
       const pages = arm.bytes / 4096;
-      assert.deepEqual(moved.toldPages, [pages, 0]);
-      assert.equal(moved.counters.zeroPages, pages / 4);
-      assert.equal(moved.counters.rawPages, (pages * 3) / 4);
-      assert.equal(moved.counters.ackedBytes, arm.bytes);
-      assert.equal(moved.counters.pendingPages, 0);
-      assert.ok(moved.counters.wireBytes < arm.bytes * 0.766, 'zero pages went as bytes');
+      assert.deepEqual(transferResult.toldPages, [pages, 0]);
+      assert.equal(transferResult.counters.zeroPages, pages / 4);
+      assert.equal(transferResult.counters.rawPages, (pages * 3) / 4);
+      assert.equal(transferResult.counters.ackedBytes, arm.bytes);
+      assert.equal(transferResult.counters.pendingPages, 0);
+      assert.ok(transferResult.counters.wireBytes < arm.bytes * 0.766, 'zero pages went as bytes');
       assert.equal(pair.source.counters().streams, 4);
       arm.check(pair);
     } finally {
@@ -92,7 +92,7 @@ export function bulkSuite(arm: BulkArm): void {
     const pair = await pairUp({ streams: 4 });
     try {
       pair.source.setMaxBandwidth(arm.bytesPerSec);
-      const moved = await move(pair, arm.bytes, () => {
+      const transferResult = await transferPages(pair, arm.bytes, () => {
         const timer = setInterval(() => {
           if (pair.source.counters().chunksSent < arm.bytes / (1.6 * MIB)) return;
           clearInterval(timer);
@@ -100,7 +100,7 @@ export function bulkSuite(arm: BulkArm): void {
           pair.source.setMaxBandwidth(0);
         }, 1);
       });
-      assertEqualMemory(moved);
+      assertEqualMemory(transferResult);
       await until(() => pair.source.counters().streams === 3);
     } finally {
       pair.close();
@@ -110,7 +110,7 @@ export function bulkSuite(arm: BulkArm): void {
   test('a transfer completes with a window smaller than one chunk', async () => {
     const pair = await pairUp({ streams: 2, windowBytes: 65536 });
     try {
-      assertEqualMemory(await move(pair, 4 * MIB));
+      assertEqualMemory(await transferPages(pair, 4 * MIB));
     } finally {
       pair.close();
     }
@@ -121,10 +121,10 @@ export function bulkSuite(arm: BulkArm): void {
       const pair = await pairUp({ streams: 8, chunkBytes: 4096, threads });
       try {
         const bytes = arm.bytes / 4;
-        const moved = await move(pair, bytes);
-        assertEqualMemory(moved);
+        const transferResult = await transferPages(pair, bytes);
+        assertEqualMemory(transferResult);
         const rawPages = (bytes / 4096) * 0.75;
-        assert.equal(moved.counters.rawPages, rawPages);
+        assert.equal(transferResult.counters.rawPages, rawPages);
         const { chunksSent, chunksReinjected } = pair.source.counters();
         assert.ok(chunksSent >= rawPages && chunksReinjected === 0, `${chunksSent} chunks`);
       } finally {
@@ -141,7 +141,10 @@ export function bulkSuite(arm: BulkArm): void {
       pair.source.setMaxBandwidth(limit);
       // Transfer enough that the token bucket's burst and its one-chunk overdraft stay within the
       // 5% tolerance.
-      const { counters, tookMs } = await move(pair, Math.ceil((4 * arm.limit) / MIB) * MIB);
+      const { counters, tookMs } = await transferPages(
+        pair,
+        Math.ceil((4 * arm.limit) / MIB) * MIB,
+      );
       const rate = (counters.wireBytes / tookMs) * 1000;
       assert.ok(rate < limit * 1.05, `${rate} bytes/s is above the limit`);
       // A stall can lower any real rate, so check the lower bound only in simulation.
@@ -186,7 +189,7 @@ export function bulkSuite(arm: BulkArm): void {
     'a tunnelled byte stream arrives in order, and the receiving side can send data back',
     async () => {
       const pair = await pairUp({ streams: 3 });
-      const folder = mkdtempSync(join(tmpdir(), 'dwcp-bulk-'));
+      const directory = mkdtempSync(join(tmpdir(), 'dwcp-bulk-'));
       const name = { transferId: 5, epoch: 2 };
       const bytes = randomBytes(arm.bytes / 8);
       const received: Buffer[] = [];
@@ -195,7 +198,7 @@ export function bulkSuite(arm: BulkArm): void {
         socket.on('end', () => socket.end('thanks'));
       });
       try {
-        const connectPath = join(folder, 'target');
+        const connectPath = join(directory, 'target');
         await new Promise<void>((resolve) => server.listen(connectPath, resolve));
         const receiveEvents: ByteReceiveEvent[] = [];
         const sendEvents: ByteSendEvent[] = [];
@@ -205,7 +208,7 @@ export function bulkSuite(arm: BulkArm): void {
             receiveEvents.push(event);
             if (event.type === 'return') sender.writeReturn(event.bytes);
           });
-          const listenPath = join(folder, 'source');
+          const listenPath = join(directory, 'source');
           const sender = pair.source.sendBytes({ ...name, listenPath, windowBytes }, (event) => {
             sendEvents.push(event);
           });
@@ -231,7 +234,7 @@ export function bulkSuite(arm: BulkArm): void {
       } finally {
         server.close();
         pair.close();
-        rmSync(folder, { recursive: true });
+        rmSync(directory, { recursive: true });
       }
     },
   );

@@ -10,7 +10,7 @@ import { memoryGuest } from '../../src/hypervisors/memory-guest.ts';
 import { createPageSet, createTracker, digestPages, type NativeRegion } from '../../src/native.ts';
 import type { DirtyTracker, DirtyTrackingBackend } from '../../src/ports/memory.ts';
 import { PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { scanned } from '../util/scanned.ts';
 import { until } from '../util/until.ts';
 
@@ -44,7 +44,7 @@ export async function withTrackedGuest(
     }
   } finally {
     region.close();
-    await promised<void>((done) => guest.kill(done));
+    await toPromise<void>((done) => guest.kill(done));
     rmSync(dataDir, { recursive: true, force: true });
   }
 }
@@ -61,14 +61,14 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
         PAGES,
         'the first scan returns every page',
       );
-      await promised<void>((done) => guest.pause(done));
+      await toPromise<void>((done) => guest.pause(done));
       dirty.clear();
       await scanned(tracker, dirty);
       const before = digestPages(region, 0, PAGES);
-      await promised<void>((done) => guest.unfence(done));
+      await toPromise<void>((done) => guest.unfence(done));
       await delay(WRITES_FOR_MS);
       await until(() => hasWritten(region, before), 'the guest writes', { everyMs: WRITES_FOR_MS });
-      await promised<void>((done) => guest.pause(done));
+      await toPromise<void>((done) => guest.pause(done));
       dirty.clear();
       await scanned(tracker, dirty);
       const changed = changedPages(before, digestPages(region, 0, PAGES));
@@ -84,12 +84,12 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
     withTrackedGuest(backend, async ({ guest, region, tracker }) => {
       const dirty = createPageSet(PAGES);
       await scanned(tracker, dirty);
-      await promised<void>((done) => guest.pause(done));
+      await toPromise<void>((done) => guest.pause(done));
       dirty.clear();
       await scanned(tracker, dirty);
       dirty.clear();
       const before = digestPages(region, 0, PAGES);
-      await promised<void>((done) => guest.unfence(done));
+      await toPromise<void>((done) => guest.unfence(done));
       // All scans in this period add to one set, so a changed page that is missing from it was lost
       // between two scans.
       const endMs = performance.now() + WRITES_FOR_MS;
@@ -97,7 +97,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
         await scanned(tracker, dirty);
         await delay(0);
       }
-      await promised<void>((done) => guest.pause(done));
+      await toPromise<void>((done) => guest.pause(done));
       await scanned(tracker, dirty);
       const changed = changedPages(before, digestPages(region, 0, PAGES));
       assert.deepEqual(
@@ -115,7 +115,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
   test(`${backend} fails a scan after the tracked process has exited`, { timeout }, () =>
     withTrackedGuest(backend, async ({ guest, tracker }) => {
       await scanned(tracker, createPageSet(PAGES));
-      await promised<void>((done) => guest.kill(done));
+      await toPromise<void>((done) => guest.kill(done));
       await assert.rejects(scanned(tracker, createPageSet(PAGES)), { code: 'ERR_DWCP_NATIVE' });
     }),
   );

@@ -11,14 +11,14 @@ import {
 } from '../../src/protocols/vmm/disks/image-names.ts';
 import { MIB } from './images.ts';
 
-const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-contents-'));
-after(() => fs.rmSync(folder, { recursive: true, force: true }));
+const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-contents-'));
+after(() => fs.rmSync(directory, { recursive: true, force: true }));
 const soon = (): number => performance.now() + 60_000;
 const json = (node: object): string => `json:${JSON.stringify(node)}`;
 const FILE = { driver: 'file', filename: '/a' };
 
 function sparse(name: string, mib: number): string {
-  const file = join(folder, name);
+  const file = join(directory, name);
   fs.writeFileSync(file, '');
   fs.truncateSync(file, mib * MIB);
   return file;
@@ -65,7 +65,7 @@ test('a huge shared file is not hashed, and matches only the same file, not a co
   const renumbered = { ...content, stamp: `1${content.stamp}` };
   assert.equal(await compareContent(huge, renumbered, soon()), 'equal');
   assert.equal(await compareContent(copy, content, soon()), 'unproven');
-  assert.equal(await compareContent(join(folder, 'none'), content, soon()), 'missing');
+  assert.equal(await compareContent(join(directory, 'none'), content, soon()), 'missing');
 });
 
 test('a QEMU image name resolves to its file if it has exactly one local file, and is otherwise left unchanged', () => {

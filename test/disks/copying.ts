@@ -9,14 +9,14 @@ import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { DiskCopyOptions, GuestDescription } from '../../src/ports/hypervisor.ts';
 import type { DiskHost, DiskWriter, ProcessDisks } from '../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../src/ports/vmm/disk-images.ts';
-import type { CopiedDisk, DiskTerms } from '../../src/ports/vmm/disk-terms.ts';
+import type { CopiedDisk, DiskParameters } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../src/ports/vmm/process.ts';
-import { homeBitmap, newBitmap } from '../../src/protocols/vmm/disks/bitmaps.ts';
+import { addBitmapArguments, homeBitmapName } from '../../src/protocols/vmm/disks/bitmaps.ts';
+import { laneOf } from '../../src/protocols/vmm/disks/copied-disks.ts';
 import type { CopyTask } from '../../src/protocols/vmm/disks/copy.ts';
 import { offerOf } from '../../src/protocols/vmm/disks/targets.ts';
-import { laneOf } from '../../src/protocols/vmm/disks/terms.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { runSteps } from '../../src/util/steps.ts';
 import { DIGEST_KEY, type Pair } from '../transports/bulk-pair.ts';
 import { MIB, testQemu } from './images.ts';
@@ -43,34 +43,37 @@ export class CopySource {
   readonly #qmp: Qmp;
   #copies = 0;
 
-  constructor(qmp: Qmp, folder: string) {
+  constructor(qmp: Qmp, directory: string) {
     this.#qmp = qmp;
     this.process = { execute: qmp.execute.bind(qmp) } as QemuProcess;
-    this.host = realDiskHost({ dataDir: folder, qemu: testQemu() });
-    this.kernel = realProcessDisks(0, folder);
+    this.host = realDiskHost({ dataDir: directory, qemu: testQemu() });
+    this.kernel = realProcessDisks(0, directory);
     this.disks = new GuestDisks({ ...this, monitor: this.process });
   }
 
-  async find(wishes: DiskCopyOptions, declared: readonly string[] = []): Promise<DiskTerms> {
+  async find(options: DiskCopyOptions, declared: readonly string[] = []): Promise<DiskParameters> {
     const { process, host } = this;
     const drives = await readDrives(this.#qmp, '/');
     const source = { process, files: host.files, drives, declared: new Set(declared) };
-    return promised((done) => runSteps(this.clock, findDisks(source, wishes), done));
+    return toPromise((done) => runSteps(this.clock, findDisks(source, options), done));
   }
 
   async addHomeBitmap(disk: CopiedDisk, epoch: number): Promise<void> {
-    await this.#qmp.ask('block-dirty-bitmap-add', newBitmap(disk, homeBitmap(disk.name, epoch)));
+    await this.#qmp.ask(
+      'block-dirty-bitmap-add',
+      addBitmapArguments(disk, homeBitmapName(disk.name, epoch)),
+    );
   }
 
   /** The VM will run under epoch 3. */
   async open(pair: Pair, place: Pick<Target, 'disk' | 'file' | 'holds'>): Promise<Copy> {
     const { process, clock, host, kernel } = this;
     const target = { ...place, base: null, hasMedium: false, isOversized: false, record: null };
-    const writer = await promised<DiskWriter>((done) => host.openWriter(target, DIGEST_KEY, done));
+    const writer = await toPromise<DiskWriter>((done) => host.openWriter(target, DIGEST_KEY, done));
     this.#copies += 1;
     const name = { transferId: this.#copies, epoch: 3, digestKey: DIGEST_KEY };
     writer.receive(laneOf({ ...name, link: pair.target }, 0), assert.fail);
-    await promised<void>((done) => this.disks.startServer(done));
+    await toPromise<void>((done) => this.disks.startServer(done));
     const lane = laneOf({ ...name, link: pair.source }, 0);
     const offer = offerOf(target, writer, true);
     const outgoing = { disk: place.disk, offer };
@@ -79,14 +82,14 @@ export class CopySource {
     return {
       sender,
       writer,
-      run: (task) => promised((done) => sender.run(task, done)),
+      run: (task) => toPromise((done) => sender.run(task, done)),
       survey: async () => {
         if (offer.isSurveyed)
-          await promised<void>((done) => writer.survey(offer.holds !== 'departure', done));
+          await toPromise<void>((done) => writer.survey(offer.holds !== 'departure', done));
       },
       close: () => {
         sender.close();
-        return promised((done) => writer.close(done));
+        return toPromise((done) => writer.close(done));
       },
     };
   }

@@ -63,7 +63,7 @@ async function monitor<T>(vm: string, work: (qmp: Qmp) => Promise<T>): Promise<T
 const read = (vm: string, id: string): Promise<Buffer> =>
   monitor(vm, (qmp) => contentOf(qmp, id, shared('scratch')));
 
-async function move(vm: string, options: MigrateOptions) {
+async function migrate(vm: string, options: MigrateOptions) {
   const client = on(options.to === 'b' ? a : b);
   const receipt = await client.migrate(vm, { maxDowntimeMs: 10_000, ...options }, () => {});
   assert.equal(receipt.verified, true);
@@ -75,10 +75,10 @@ async function move(vm: string, options: MigrateOptions) {
 async function refused(vm: string, options: MigrateOptions, error: object): Promise<void> {
   await assert.rejects(on(a).checkMove(vm, options), error);
   let sentBytes = 0;
-  const moving = on(a).migrate(vm, options, ({ wireBytes }) => {
+  const migration = on(a).migrate(vm, options, ({ wireBytes }) => {
     sentBytes += wireBytes;
   });
-  await assert.rejects(moving, error);
+  await assert.rejects(migration, error);
   assert.equal(sentBytes, 0);
   await settled(cluster);
 }
@@ -111,7 +111,7 @@ test('encrypted disks migrate on shared storage, and are never copied unencrypte
     await qmp.ask('device_add', { driver: 'virtio-blk-pci', id: 'two-dev', drive: 'two' });
     await asGuest(qmp, 'two-dev', 'write -P 7 0 1M');
   });
-  await move('crypt', { to: 'b' });
+  await migrate('crypt', { to: 'b' });
   assert.deepEqual(await read('crypt', 'two'), Buffer.alloc(MIB, 7));
 
   const below = `file.driver=luks,file.key-secret=key,file.file.filename=${local('own.luks')}`;
@@ -138,7 +138,7 @@ test('local disks behind block filters and offsets migrate there and back with t
       await monitor('filters', (qmp) => asGuest(qmp, `${id}-dev`, `write -P ${turn + 1} 4k 8k`));
       wanted.push(await read('filters', id));
     }
-    assert.equal((await move('filters', { to, disks: 'auto' })).disks.length, ids.length);
+    assert.equal((await migrate('filters', { to, disks: 'auto' })).disks.length, ids.length);
     for (const [index, id] of ids.entries())
       assert.ok((await read('filters', id)).equals(wanted[index] as Buffer), `${id} on ${to}`);
   }
@@ -153,7 +153,7 @@ test("a shared overlay migrates only if the destination's backing file matches, 
   for (const host of ['a', 'b']) rmSync(at(host, 'latest'));
   await refused('clone', { to: 'b' }, { hint: /Keep the VM running.*\/proc\/\d+\/fd\/\d+/ });
   writeFileSync(at('b', 'latest'), content);
-  await move('clone', { to: 'b' });
+  await migrate('clone', { to: 'b' });
   assert.ok((await read('clone', 'top')).equals(content));
 });
 
@@ -168,7 +168,7 @@ test("a renamed backing file and a CD image that differs on the destination are 
   for (const host of ['a', 'b']) writeFileSync(at(host, 'golden'), almost(content));
   const onlyTop = { to: 'b', diskChoices: { top: 'copy' } };
   await refused('own', onlyTop, { message: /seed.iso, the medium of disk "seed", has other/ });
-  await move('own', { to: 'b', disks: 'auto' });
+  await migrate('own', { to: 'b', disks: 'auto' });
   assert.ok((await read('own', 'top')).equals(content));
   assert.ok((await read('own', 'seed')).equals(disc));
 });
@@ -186,7 +186,7 @@ test("replaced firmware migrates from the VM's memory with a warning, but a diff
   for (const host of ['a', 'b']) writeFileSync(at(host, 'code.fd'), Buffer.alloc(65_536, 0x90));
   await refused('uefi', { to: 'b' }, { message: /config \(-fw_cfg\) has other content/ });
   writeFileSync(at('b', 'config'), 'one');
-  const { warnings } = await move('uefi', { to: 'b' });
+  const { warnings } = await migrate('uefi', { to: 'b' });
   assert.match(warnings.join(), /firmware .*code.fd differs/);
   const flash = { val: 2 ** 32 - halting.length, size: halting.length, filename: shared('flash') };
   await monitor('uefi', (qmp) => qmp.ask('pmemsave', flash));
@@ -212,8 +212,8 @@ test('a defined VM does not start on a host whose backing file has different con
 function checkedPlan(goal: PlanGoal): Promise<Plan> {
   return until(async () => {
     const plan = await on(b).proposePlan(goal);
-    const { moves } = plan;
-    return moves.length > 0 && moves.every(({ problem }) => problem === null) && plan;
+    const { moves: migrations } = plan;
+    return migrations.length > 0 && migrations.every(({ problem }) => problem === null) && plan;
   }, 'every migration of the plan is checked');
 }
 
@@ -223,10 +223,10 @@ test('an evacuation plan made on another host lists VMs blocked by local disks, 
   await start('seeded', ['-cdrom', local('cloud.iso')]);
   await start('bare', []);
   const goal = { type: 'evacuate', subject: 'a' } as const;
-  const { moves, stays } = await checkedPlan(goal);
+  const { moves: migrations, stays } = await checkedPlan(goal);
   const reasons = new Map(stays.map(({ vm, refusals }) => [vm, refusals[0]?.reason ?? '']));
   assert.deepEqual(
-    moves.map(({ vm }) => vm),
+    migrations.map(({ vm }) => vm),
     ['bare'],
   );
   assert.match(reasons.get('stored') ?? '', /not declared shared/);

@@ -5,7 +5,7 @@ import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import type { TargetEvidence } from '../../src/protocols/volumes/overwrite.ts';
 import { until } from '../util/until.ts';

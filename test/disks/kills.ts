@@ -48,7 +48,7 @@ const VICTIMS = [
 const CHECKED_AFTER_TICKS = 40;
 const SLOWLY = { everyMs: 100, withinMs: 300_000 };
 /** With fewer seeds than this, every migration may happen to be aborted by its fault. */
-const SEEDS_WITH_A_MOVE = 10;
+const SEEDS_WITH_A_MIGRATION = 10;
 
 const [first = '1', last = first, format = 'qcow2'] = process.argv.slice(2);
 const workload = `dwcp.fill=0 dwcp.dirty=4096 dwcp.disk=${MIB / 4} dwcp.disk-dirty=${MIB / 2}`;
@@ -66,7 +66,7 @@ try {
   let home = await startGuest();
   const counts = { moved: 0, stayed: 0 };
   for (let seed = Number(first); seed <= Number(last); seed += 1) {
-    const story = await moveWithFault(home, new Draw(seed));
+    const story = await migrateWithFault(home, new Draw(seed));
     const before = home;
     home = await settled();
     // Judge by where the guest runs, because a killed agent returns no receipt.
@@ -75,7 +75,10 @@ try {
   }
   const { moved, stayed } = counts;
   const tally = `seeds ${first} to ${last}, ${format}: ${moved} moved, ${stayed} stayed`;
-  assert.ok(moved > 0 || stayed < SEEDS_WITH_A_MOVE, `${tally}: no disk was checked after a move`);
+  assert.ok(
+    moved > 0 || stayed < SEEDS_WITH_A_MIGRATION,
+    `${tally}: no disk was checked after a move`,
+  );
   console.log(`${tally}, no bad block`);
 } finally {
   watch.close();
@@ -94,14 +97,14 @@ async function startGuest(): Promise<string> {
   return 'a';
 }
 
-async function moveWithFault(home: string, draw: Draw): Promise<string> {
+async function migrateWithFault(home: string, draw: Draw): Promise<string> {
   const pick = <T>(items: readonly T[]): T => items[draw.below(items.length)] as T;
   const to = pick(NODES.filter((node) => node !== home));
   const victim = pick(VICTIMS.filter((each) => each !== 'image server' || format !== 'raw'));
   const isQemu = victim === 'destination QEMU' || victim === 'image server';
   const step = pick(isQemu ? EARLY_STEPS : [...SOURCE_STEPS, ...DESTINATION_STEPS]);
-  const witness = SOURCE_STEPS.includes(step) ? home : to;
-  const path = join(cluster.directory, `${witness}.fail`);
+  const failPointHost = SOURCE_STEPS.includes(step) ? home : to;
+  const path = join(cluster.directory, `${failPointHost}.fail`);
   const delayMs = step === 'before round' ? draw.below(60) : 0;
   // The link mode decides whether pages are staged and when memory is compared. Pin it, or it would
   // vary with the load.
@@ -109,13 +112,13 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   await pinMode(home, to, mode);
   // The agent with the fail point pauses at that step while the victim is killed.
   armFailPoint(path, { step, action: victim === 'link' ? 'cutLink' : 'stop', skip: 0, delayMs });
-  const moving = clientOf(cluster, home)
+  const migration = clientOf(cluster, home)
     .migrate('vm', { to, disks: 'copy', maxDowntimeMs: 5_000 }, () => {})
     .catch((error: DwcpError) => error);
   const hasFailed = (): boolean =>
-    !isArmed(path) && (victim === 'link' || isFrozen(cluster.pid(witness)));
+    !isArmed(path) && (victim === 'link' || isFrozen(cluster.pid(failPointHost)));
   await until(hasFailed, step).catch(async () =>
-    assert.fail(`never ${step}: ${describe(await moving)}`),
+    assert.fail(`never ${step}: ${describe(await migration)}`),
   );
   for (const { pid, args } of isQemu ? qemusOf(to) : []) {
     if (args.includes('dwcp-image') === (victim === 'image server')) process.kill(pid, 'SIGKILL');
@@ -127,9 +130,9 @@ async function moveWithFault(home: string, draw: Draw): Promise<string> {
   };
   const dead = agents[victim] ?? [];
   await Promise.all(dead.map((node) => cluster.crash(node)));
-  if (!dead.includes(witness)) process.kill(cluster.pid(witness), 'SIGCONT');
+  if (!dead.includes(failPointHost)) process.kill(cluster.pid(failPointHost), 'SIGCONT');
   await Promise.all(dead.map((node) => cluster.restart(node)));
-  const ending = await moving;
+  const ending = await migration;
   assertNoDifference(ending);
   return `${home} -> ${to} (${mode}), ${victim} lost ${step}: ${describe(ending)}`;
 }
@@ -169,8 +172,11 @@ async function settled(): Promise<string> {
 
 async function isCalm(): Promise<boolean> {
   const each = [...cluster.clients.values()].map(async (client) => {
-    const [{ peers, group }, moves] = await Promise.all([client.status(), client.migrations()]);
-    const isOver = moves.every(
+    const [{ peers, group }, migrations] = await Promise.all([
+      client.status(),
+      client.migrations(),
+    ]);
+    const isOver = migrations.every(
       ({ phase }) => phase === 'completed' || phase === 'failed' || phase === 'cancelled',
     );
     return isOver && group.leader !== null && peers.every(({ connected }) => connected);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { forAllSettled } from '../../src/hypervisors/vmm/disks/fan-out.ts';
-import { nodesIn } from '../../src/protocols/vmm/disks/block-nodes.ts';
+import { parseBlockNodes } from '../../src/protocols/vmm/disks/block-nodes.ts';
 import { DiskCopy } from '../../src/protocols/vmm/disks/copy.ts';
 import {
   IncomingDisks,
@@ -141,12 +141,12 @@ describe("the source's disk state machine", () => {
     const answer = (tag: OutgoingTag, outcome: Outcome<unknown> = succeeded({})) =>
       named(machine.step({ type: 'answer', tag, outcome }));
     assert.deepEqual(ask('round'), ['firstPass']);
-    assert.deepEqual(answer('work'), ['startNaming', 'round', 'pass']);
+    assert.deepEqual(answer('work'), ['startDeduplication', 'round', 'pass']);
     assert.deepEqual(
       [answer('memory'), answer('work'), answer('work')],
       [[], ['measure'], ['report ok']],
     );
-    assert.deepEqual(ask('stopAndCopy'), ['stopNaming', 'stopAndCopy']);
+    assert.deepEqual(ask('stopAndCopy'), ['stopDeduplication', 'stopAndCopy']);
     const event = (status = 'active') =>
       named(machine.step({ type: 'event', event: { name: 'MIGRATION', data: { status } } }));
     return {
@@ -203,13 +203,13 @@ describe("the source's disk state machine", () => {
   });
 
   it('reports the VM as frozen only after its images are marked stale', () => {
-    for (const [noted, last] of [
+    for (const [recordOutcome, last] of [
       [OK, 'fenced ok'],
       [FULL, 'fenced ERR_DWCP_STORAGE'],
     ] as const) {
       const { answer } = freezing();
       assert.deepEqual(answer('memory'), ['noteDeparture']);
-      assert.equal(answer('work', noted).at(-1), last);
+      assert.equal(answer('work', recordOutcome).at(-1), last);
     }
   });
 
@@ -242,7 +242,12 @@ describe('the final check of a disk copy', () => {
     const clean = { name, count: 0, recording: true };
     const check = (bitmap: unknown): string[] => {
       const offer = { file: '/b', holds: 'zeros', isSurveyed: false, secret: '' } as const;
-      const copy = new DiskCopy({ disk: copiedDisk(), offer, epoch: 2, namesPages: () => false });
+      const copy = new DiskCopy({
+        disk: copiedDisk(),
+        offer,
+        epoch: 2,
+        canSendPageReferences: () => false,
+      });
       copy.step({ type: 'begin', task: 'checkAllSent' });
       const outcome = succeeded([{ 'node-name': 'disk0', 'dirty-bitmaps': [bitmap] }]);
       return named(copy.step({ type: 'answer', tag: 'copy', outcome }));
@@ -257,6 +262,6 @@ describe('the final check of a disk copy', () => {
     ]) {
       assert.deepEqual(check({ ...clean, ...flaw }), ['finish ERR_DWCP_GUEST_STATE']);
     }
-    assert.deepEqual(nodesIn([null]), [{ name: '', chain: [], bitmaps: [] }]);
+    assert.deepEqual(parseBlockNodes([null]), [{ name: '', chain: [], bitmaps: [] }]);
   });
 });

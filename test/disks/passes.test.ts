@@ -8,9 +8,9 @@ import { after, before, test } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
-import type { Holding } from '../../src/ports/vmm/disk-terms.ts';
-import { proveShared } from '../../src/protocols/vmm/disks/targets.ts';
-import { promised } from '../../src/util/promised.ts';
+import type { ExistingContent } from '../../src/ports/vmm/disk-parameters.ts';
+import { verifyShared } from '../../src/protocols/vmm/disks/targets.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { type Pair, pairUp } from '../transports/bulk-pair.ts';
 import { type Copy, CopySource } from './copying.ts';
@@ -19,13 +19,13 @@ import { asGuest, contentOf, copiedDisk, MIB, makeQcow2, testQemu } from './imag
 /** Not a multiple of the page size. */
 const DISK_BYTES = 12 * MIB + 1536;
 const FILES = randomBytes(MIB);
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-passes-'));
-const source = join(folder, 'source.raw');
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-passes-'));
+const source = join(directory, 'source.raw');
 let running: RunningQemu;
 let qmp: Qmp;
 let vm: CopySource;
 let pair: Pair;
-let moves = 0;
+let migrationCount = 0;
 
 before(async () => {
   writeFileSync(source, FILES);
@@ -34,11 +34,11 @@ before(async () => {
     ...['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none', '-S'],
     ...['-blockdev', `raw,node-name=disk0,discard=unmap,file.driver=file,file.filename=${source}`],
     ...['-device', 'virtio-blk-pci,drive=disk0,id=vda'],
-    ...['-drive', `if=virtio,id=vdb,file=${await makeQcow2(join(folder, 'vdb'), MIB)}`],
+    ...['-drive', `if=virtio,id=vdb,file=${await makeQcow2(join(directory, 'vdb'), MIB)}`],
   ];
-  running = await launchQemu(testQemu(), args, folder);
+  running = await launchQemu(testQemu(), args, directory);
   qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
-  vm = new CopySource(qmp, folder);
+  vm = new CopySource(qmp, directory);
   pair = await pairUp({ streams: 2 });
   pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
 });
@@ -47,22 +47,22 @@ after(async () => {
   pair.close();
   qmp.close();
   await kill(running.process);
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 const write = (command: string): Promise<void> => asGuest(qmp, 'vda', command);
 
 /** Runs the first pass, `meanwhile`, and a final pass. Returns the number of pages sent. */
-async function move(
+async function migrate(
   format: string,
-  holds: Holding,
+  holds: ExistingContent,
   meanwhile = async (_: Copy) => {},
 ): Promise<number> {
   const disk = copiedDisk({ format, sizeBytes: DISK_BYTES });
-  const file = join(folder, `target.${format}`);
+  const file = join(directory, `target.${format}`);
   if (holds === 'zeros') writeFileSync(file, '');
   if (holds === 'zeros' && format === 'raw') truncateSync(file, DISK_BYTES);
-  moves += 1;
+  migrationCount += 1;
   const copy = await vm.open(pair, { disk, file, holds });
   try {
     await Promise.all([copy.survey(), copy.run('firstPass')]);
@@ -76,7 +76,7 @@ async function move(
     'node-name': 'copy',
     file: { driver: 'file', filename: file },
   });
-  const content = await contentOf(qmp, 'copy', join(folder, 'look'));
+  const content = await contentOf(qmp, 'copy', join(directory, 'look'));
   await qmp.ask('blockdev-del', { 'node-name': 'copy' });
   assert.ok(content.equals(readFileSync(source)), 'the target holds what the source does');
   return copy.sender.reader.sentPages;
@@ -85,28 +85,28 @@ async function move(
 for (const format of ['raw', 'qcow2']) {
   test(`a disk is copied to a sparse ${format} image, including writes and discards made during the copy`, async () => {
     await write('write -P 7 2M 128k');
-    await move(format, 'zeros', async (copy) => {
-      await write(`write -P ${moves} ${DISK_BYTES - 512} 512`);
+    await migrate(format, 'zeros', async (copy) => {
+      await write(`write -P ${migrationCount} ${DISK_BYTES - 512} 512`);
       await write('discard 2M 68k');
       await copy.run('measure');
       assert.ok(copy.sender.remainingBytes > 68 * 1024);
     });
-    assert.ok(statSync(join(folder, `target.${format}`)).blocks * 512 < 3 * MIB);
+    assert.ok(statSync(join(directory, `target.${format}`)).blocks * 512 < 3 * MIB);
   });
 
   test(`comparing an existing ${format} image sends only the pages that differ, including holes`, async () => {
-    await write(`write -P ${moves} 9M 4k`);
+    await write(`write -P ${migrationCount} 9M 4k`);
     await write('write -z -u 2168k 8k');
-    assert.equal(await move(format, 'unknown'), 3);
+    assert.equal(await migrate(format, 'unknown'), 3);
   });
 }
 
 test('migrating back sends only the blocks written since the disk arrived, even after another copy attempt', async () => {
   await vm.addHomeBitmap(copiedDisk({ sizeBytes: DISK_BYTES }), 2);
   await write('write -P 9 5M 4k');
-  await move('raw', 'unknown');
+  await migrate('raw', 'unknown');
   await write('write -P 9 6M 4k');
-  assert.equal(await move('qcow2', 'departure'), 2);
+  assert.equal(await migrate('qcow2', 'departure'), 2);
   assert.equal(
     (await find({ disks: 'copy' })).copied.find(({ name }) => name === 'vda')?.recordedEpoch,
     2,
@@ -118,16 +118,16 @@ test('a disk write after the final pass is detected before the VM is frozen for 
     await write('write -P 3 7M 4k');
     await copy.run('checkAllSent');
   };
-  await assert.rejects(move('qcow2', 'unknown', written), /written to after the VM was paused/);
+  await assert.rejects(migrate('qcow2', 'unknown', written), /written to after the VM was paused/);
 });
 
 test('a medium that the destination already has is never overwritten, and a difference fails the copy', async () => {
-  await assert.rejects(move('raw', 'medium'), /differs between the two hosts/);
+  await assert.rejects(migrate('raw', 'medium'), /differs between the two hosts/);
 });
 
 test('memory pages that match disk blocks are sent as references, or in full if the block has changed', async () => {
-  await move('qcow2', 'unknown', async (copy) => {
-    copy.sender.reader.startNaming();
+  await migrate('qcow2', 'unknown', async (copy) => {
+    copy.sender.reader.startDeduplication();
     await write('write -P 1 0 8k');
     await copy.run('pass');
     const [from, to] = [
@@ -179,28 +179,28 @@ test('a disk with an internal snapshot is refused with an error that names the s
 
 test("a file counts as shared only if it has the source's inode and the lock of the source QEMU", () => {
   const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
-  const replica = join(folder, 'target.raw');
-  proveShared({ file: source, inode: inodeOf(source) }, vm.host.files);
+  const replica = join(directory, 'target.raw');
+  verifyShared({ file: source, inode: inodeOf(source) }, vm.host.files);
   assert.throws(
-    () => proveShared({ file: source, inode: inodeOf(replica) }, vm.host.files),
+    () => verifyShared({ file: source, inode: inodeOf(replica) }, vm.host.files),
     /does not see/,
   );
   assert.throws(
-    () => proveShared({ file: replica, inode: inodeOf(replica) }, vm.host.files),
+    () => verifyShared({ file: replica, inode: inodeOf(replica) }, vm.host.files),
     /does not see/,
   );
 });
 
 test("cleanup removes the copy's dirty bitmaps, and leaves another program's NBD export in place", async () => {
-  await promised<void>((done) => vm.disks.stopServer(done));
+  await toPromise<void>((done) => vm.disks.stopServer(done));
   assert.doesNotMatch(JSON.stringify(await qmp.ask('query-named-block-nodes')), /"dwcp-pass/);
   await qmp.ask('nbd-server-start', {
-    addr: { type: 'unix', data: { path: join(folder, 'theirs') } },
+    addr: { type: 'unix', data: { path: join(directory, 'theirs') } },
   });
   await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'disk0' });
-  await promised<void>((done) => vm.disks.stopServer(done));
+  await toPromise<void>((done) => vm.disks.stopServer(done));
   await assert.rejects(
-    promised<void>((done) => vm.disks.startServer(done)),
+    toPromise<void>((done) => vm.disks.startServer(done)),
     /export "backup"/,
   );
 });

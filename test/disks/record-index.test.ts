@@ -15,7 +15,7 @@ import {
   type Outcome,
   succeeded,
 } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 const OK = succeeded(undefined);
 
@@ -69,7 +69,7 @@ function departing(earlier: readonly ImageRecord[]) {
   };
   const states = (): string[] =>
     open()
-      .about(['/images/db-a'])
+      .recordsOfFiles(['/images/db-a'])
       .map(({ vm, state }) => `${vm} ${state}`);
   return { files, writing, outcomes, sync, states };
 }
@@ -110,22 +110,22 @@ test('no record appears if the sync fails or the write is cancelled', () => {
 });
 
 test('a second reader of a data directory sees a new record, and no longer sees a record deleted by hand', async (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-index-'));
-  context.after(() => rmSync(folder, { recursive: true }));
-  const file = join(folder, 'image');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-index-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'image');
   writeFileSync(file, '');
-  const [writer, reader] = [new ImageRecords(folder), new ImageRecords(folder)];
+  const [writer, reader] = [new ImageRecords(directory), new ImageRecords(directory)];
   writer.prepare('db');
-  assert.deepEqual(reader.about([file]), []);
-  await promised<void>((done) => writer.writeAll([recordOf('db', 'a', { file })], done));
-  const { path } = reader.about([file])[0] ?? assert.fail();
+  assert.deepEqual(reader.recordsOfFiles([file]), []);
+  await toPromise<void>((done) => writer.writeAll([recordOf('db', 'a', { file })], done));
+  const { path } = reader.recordsOfFiles([file])[0] ?? assert.fail();
   assert.deepEqual(readdirSync(writer.directoryOf('db')), [basename(path)]);
   const text = readFileSync(path);
   rmSync(path);
-  assert.deepEqual(reader.about([file]), []);
+  assert.deepEqual(reader.recordsOfFiles([file]), []);
   writeFileSync(path, text);
   assert.equal(
-    ImageRecords.strict(folder).about([file]).length,
+    ImageRecords.strict(directory).recordsOfFiles([file]).length,
     1,
     'a check before a start sees it back',
   );

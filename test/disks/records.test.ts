@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ImageView } from '../../src/ports/vmm/disk-images.ts';
-import { settle } from '../../src/protocols/vmm/disks/records.ts';
+import { markImagesCurrent } from '../../src/protocols/vmm/disks/records.ts';
 
 test('an image that its VM runs on is marked current, after an incoming migration or an aborted outgoing one', () => {
   const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));
   const view = { records: { about: () => stored }, files: {} } as unknown as ImageView;
-  const changes = settle('db', ['/arriving', '/left', '/here'], view);
+  const changes = markImagesCurrent('db', ['/arriving', '/left', '/here'], view);
   assert.deepEqual(
     changes.map((change) => 'record' in change && `${change.record.file} ${change.record.state}`),
     ['/arriving here', '/left here'],

@@ -12,10 +12,10 @@ import type { DriveDefinition } from '../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import type { DiskCopyOptions } from '../../src/ports/hypervisor.ts';
-import type { DiskTerms } from '../../src/ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../src/ports/vmm/disk-parameters.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { runSteps } from '../../src/util/steps.ts';
 
 const NETWORK = {
@@ -29,12 +29,12 @@ const NETWORK = {
 };
 const OTHERS = { ext4: 0xef53, xfs: 0x58465342, tmpfs: 0x01021994, fuse: 0x65735546 };
 const COPIED = { copied: ['vda'], shared: [] };
-const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-shared-'));
-const file = join(folder, 'a.raw');
+const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-shared-'));
+const file = join(directory, 'a.raw');
 fs.writeFileSync(file, Buffer.alloc(4096));
-after(() => fs.rmSync(folder, { recursive: true, force: true }));
+after(() => fs.rmSync(directory, { recursive: true, force: true }));
 
-async function findOn(type: number, wishes: DiskCopyOptions) {
+async function findOn(type: number, options: DiskCopyOptions) {
   const medium = { file, format: 'raw', sizeBytes: 4096, nodeName: 'disk0', backingFiles: [] };
   const drives = [{ name: 'vda', medium }] as unknown as DriveDefinition[];
   const nodes = [{ 'node-name': 'disk0', image: { filename: file } }];
@@ -45,8 +45,8 @@ async function findOn(type: number, wishes: DiskCopyOptions) {
   }));
   syncBuiltinESMExports();
   try {
-    const { copied, shared } = await promised<DiskTerms>((done) =>
-      runSteps(systemClock(), findDisks(source, wishes), done),
+    const { copied, shared } = await toPromise<DiskParameters>((done) =>
+      runSteps(systemClock(), findDisks(source, options), done),
     );
     return { copied: copied.map(({ name }) => name), shared };
   } finally {

@@ -9,11 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { freeze } from '../../src/hypervisors/process-fence.ts';
+import { freeze } from '../../src/hypervisors/process-control.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { DiskImage } from '../../src/native.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 
 const SIZE_BYTES = 2 ** 20;
@@ -23,12 +23,12 @@ const qemu = JSON.parse(
 
 /** Exports a disk on which `io` can hold requests back. */
 async function serve(t: TestContext) {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-flush-'));
-  const path = join(folder, 'nbd');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-flush-'));
+  const path = join(directory, 'nbd');
   const drive = `if=none,id=d,node-name=disk,driver=raw,file.driver=blkdebug,file.image.driver=null-co,size=${SIZE_BYTES}`;
   const args = ['-machine', 'none', '-nodefaults', '-display', 'none', '-drive', drive];
-  const { process, qmpPath } = await launchQemu(qemu, args, folder);
-  t.after(() => kill(process).then(() => rmSync(folder, { recursive: true })));
+  const { process, qmpPath } = await launchQemu(qemu, args, directory);
+  t.after(() => kill(process).then(() => rmSync(directory, { recursive: true })));
   const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
   t.after(() => qmp.close());
   await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
@@ -44,7 +44,7 @@ test('a slow flush keeps waiting beyond the timeout at which a flush to an unres
   const [slow, frozen] = [await serve(t), await serve(t)];
   await slow.io('break flush_to_os held');
   const flushed = slow.image.flush().then(() => 'flushed', String);
-  await promised<void>((done) => freeze(frozen.process, done));
+  await toPromise<void>((done) => freeze(frozen.process, done));
   await assert.rejects(frozen.image.flush(), { code: 'ERR_DWCP_STORAGE' });
   // The kernel rounds long time-outs up by some seconds.
   await delay(4_000);

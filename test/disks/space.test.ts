@@ -8,27 +8,31 @@ import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type { ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
-import { claim, dropImage, keepForRetry } from '../../src/protocols/vmm/disks/records.ts';
-import { isCrowding, makeRoom, refuseStarving } from '../../src/protocols/vmm/disks/space.ts';
+import { dropImage, keepForRetry, reserveImage } from '../../src/protocols/vmm/disks/records.ts';
+import {
+  checkAgentSpaceReserve,
+  isPartialImageTooLarge,
+  reclaimSpace,
+} from '../../src/protocols/vmm/disks/space.ts';
 import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets.ts';
 import { copiedDisk, MIB, unused } from './images.ts';
 
-const NO_ROOM = { code: 'ERR_DWCP_NO_ROOM' };
-let folder: string;
+const NO_SPACE_ERROR = { code: 'ERR_DWCP_NO_ROOM' };
+let directory: string;
 let store: ImageStore;
 /** Of 10 MiB, of which the agent keeps 1. */
 let freeMib: number;
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'dwcp-space-'));
+  directory = mkdtempSync(join(tmpdir(), 'dwcp-space-'));
   freeMib = 10;
   const freeSpaceFor = (file: string) => {
     const fileSystem = file.includes('/disks/') ? 1 : 2;
-    return { fileSystem, directory: folder, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
+    return { fileSystem, directory: directory, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
   };
-  store = { files: { ...IMAGE_FILES, freeSpaceFor }, records: new ImageRecords(folder) };
+  store = { files: { ...IMAGE_FILES, freeSpaceFor }, records: new ImageRecords(directory) };
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 function choose(vm: string, mib: number, target: string | null = null): Target {
   const disk = copiedDisk({ usedBytes: mib * MIB, target });
@@ -42,7 +46,7 @@ function choose(vm: string, mib: number, target: string | null = null): Target {
 
 function copying(vm: string, mib: number): Target {
   const target = choose(vm, mib);
-  applyChanges(store, claim(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
+  applyChanges(store, reserveImage(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
   appendFileSync(target.file, Buffer.alloc(mib * MIB, 1));
   freeMib -= mib;
   return target;
@@ -57,20 +61,23 @@ function failed(vm: string, mib: number, isPartial = true): string {
 
 test('an incoming disk may not use the free space reserved for the agent, but may fill another file system', () => {
   choose('vm', 9);
-  assert.throws(() => choose('vm', 9.5), { ...NO_ROOM, message: /keeps 1.* for its own data/ });
-  choose('vm', 10, join(folder, 'elsewhere'));
+  assert.throws(() => choose('vm', 9.5), {
+    ...NO_SPACE_ERROR,
+    message: /keeps 1.* for its own data/,
+  });
+  choose('vm', 10, join(directory, 'elsewhere'));
 });
 
 test("a disk copy that grows into the agent's reserved space is stopped, and its partial image is deleted", () => {
   const target = copying('vm', 2);
   const view = { ...store, vm: 'vm' };
-  refuseStarving(target, 0, view);
-  assert.equal(isCrowding(target, view), false);
+  checkAgentSpaceReserve(target, 0, view);
+  assert.equal(isPartialImageTooLarge(target, view), false);
   freeMib = 0.25;
-  refuseStarving(target, 3 * MIB, view);
-  assert.throws(() => refuseStarving(target, 0, view), NO_ROOM);
-  assert.equal(isCrowding(target, view), true);
-  assert.equal(isCrowding({ ...target, holds: 'departure' }, view), false);
+  checkAgentSpaceReserve(target, 3 * MIB, view);
+  assert.throws(() => checkAgentSpaceReserve(target, 0, view), NO_SPACE_ERROR);
+  assert.equal(isPartialImageTooLarge(target, view), true);
+  assert.equal(isPartialImageTooLarge({ ...target, holds: 'departure' }, view), false);
   applyChanges(store, dropImage(target.file));
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
@@ -80,11 +87,11 @@ test('a partial image is deleted to free space for a new migration, but not a co
   failed('whole', 2, false);
   utimesSync(failed('touched', 2), 1, 1);
   copying('running', 2);
-  const deleted = (mib: number) => makeRoom([choose('new', mib)], { ...store, vm: 'new' });
+  const deleted = (mib: number) => reclaimSpace([choose('new', mib)], { ...store, vm: 'new' });
   assert.deepEqual(deleted(1), []);
   assert.deepEqual(
     deleted(2.5).map(({ file }) => file),
     [partial],
   );
-  assert.throws(() => deleted(4), NO_ROOM);
+  assert.throws(() => deleted(4), NO_SPACE_ERROR);
 });

@@ -7,13 +7,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { type ProcessIdentity, readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { type ProcessIdentity, readStartTicks } from '../../src/hypervisors/process-control.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
 import { MIB, makeQcow2, testQemu } from './images.ts';
@@ -80,9 +80,9 @@ for (const role of ['disk', 'backing file'] as const) {
 
   test(`a destination QEMU may not use a ${role} that is marked stale, but may use one that is being copied in`, async () => {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
-    await promised<void>((done) => guest.kill(done));
+    await toPromise<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
-    const check = () => promised((done) => hypervisor.checkIncoming?.(guest.description, done));
+    const check = () => toPromise((done) => hypervisor.checkIncoming?.(guest.description, done));
     record('left');
     await assert.rejects(check(), LEFT);
     assert.deepEqual(qemus(), []);

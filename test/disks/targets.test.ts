@@ -16,43 +16,43 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { diskOptions } from '../../src/cli/disk-options.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withImages } from '../../src/hypervisors/qemu/disks/placed-images.ts';
-import { droppingCache } from '../../src/hypervisors/qemu/launch/page-cache.ts';
+import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { withoutSizeLimit } from '../../src/hypervisors/vmm/definition.ts';
-import { readDiskTerms, readOffers } from '../../src/hypervisors/vmm/disk-terms.ts';
+import { readDiskParameters, readOffers } from '../../src/hypervisors/vmm/disk-parameters.ts';
 import { applyChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { IMAGE_FILES as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type { ImageFingerprints, ImageStore, Target } from '../../src/ports/vmm/disk-images.ts';
-import type { CopiedDisk } from '../../src/ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import {
-  claim,
-  depart,
   type ImageChange,
   keepForRetry,
-  settle,
-  unclaim,
+  markImagesCurrent,
+  markImagesOutdated,
+  releaseImage,
+  reserveImage,
 } from '../../src/protocols/vmm/disks/records.ts';
 import {
   chooseTargets,
-  lookFor,
+  matchLocalFiles,
   offerOf,
   targetFile,
 } from '../../src/protocols/vmm/disks/targets.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { copiedDisk, MIB, unused } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
-let folder: string;
+let directory: string;
 let store: ImageStore;
 const MIGRATION = { vm: 'vm1', migrationId: 'm', epoch: 3 };
 const apply = (changes: readonly ImageChange[]): void => applyChanges(store, changes);
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
-  store = { files, records: new ImageRecords(folder) };
+  directory = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
+  store = { files, records: new ImageRecords(directory) };
 });
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
 function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
   const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
@@ -61,24 +61,24 @@ function choose(...disks: readonly Partial<CopiedDisk>[]): Target {
 }
 
 function image(name = 'own.raw', content: Buffer = OLD): string {
-  writeFileSync(join(folder, name), content);
-  return join(folder, name);
+  writeFileSync(join(directory, name), content);
+  return join(directory, name);
 }
 
 /** Records that the VM ran here with this image and then migrated away. */
 function left(file: string, epoch = 2, vm = 'vm1'): string {
-  apply(depart([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
+  apply(markImagesOutdated([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
   return file;
 }
 
 const start = (file: string) => () =>
-  refuseStaleArguments(folder, 'vm1', ['-drive', `file=${file}`]);
+  refuseStaleArguments(directory, 'vm1', ['-drive', `file=${file}`]);
 
 describe('the target image of a disk copy', () => {
   it('reuses a copy of a read-only medium only if it is named explicitly and has not been modified', () => {
-    const disc = { likeness: '', target: join(folder, 'a.iso') };
-    apply(claim(choose(disc), MIGRATION, files));
-    apply(settle('vm1', [disc.target], store));
+    const disc = { likeness: '', target: join(directory, 'a.iso') };
+    apply(reserveImage(choose(disc), MIGRATION, files));
+    apply(markImagesCurrent('vm1', [disc.target], store));
     assert.notEqual(choose({ likeness: '' }).file, disc.target);
     assert.equal(choose(disc).holds, 'unknown');
     utimesSync(disc.target, 1, 1);
@@ -87,11 +87,11 @@ describe('the target image of a disk copy', () => {
 
   it('is created sparse, and is deleted again if no block was received', () => {
     const target = choose({});
-    apply(claim(target, MIGRATION, files));
+    apply(reserveImage(target, MIGRATION, files));
     const { size, blocks } = statSync(target.file);
     assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
     assert.throws(start(target.file), /was only partly copied/);
-    apply(unclaim(target, files));
+    apply(releaseImage(target, files));
     assert.ok(!existsSync(target.file));
     assert.deepEqual(store.records.of('vm1'), []);
   });
@@ -116,11 +116,11 @@ describe('the target image of a disk copy', () => {
   it('is compared in full after a migration that may have written to it, and only then', () => {
     left(image());
     const target = choose({ recordedEpoch: 2 });
-    apply(claim(target, MIGRATION, files));
+    apply(reserveImage(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
     apply(keepForRetry(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
-    apply(unclaim(target, files));
+    apply(releaseImage(target, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');
     assert.ok(readFileSync(target.file).equals(OLD));
   });
@@ -128,7 +128,7 @@ describe('the target image of a disk copy', () => {
   it('is recreated if the disk grew, and created next to the old image if the format changed', () => {
     const file = left(image());
     assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
-    apply(claim(choose({ format: 'qcow2' }), MIGRATION, files));
+    apply(reserveImage(choose({ format: 'qcow2' }), MIGRATION, files));
     assert.ok(readFileSync(file).equals(OLD));
     assert.throws(start(file), /migrated away/);
   });
@@ -146,7 +146,7 @@ describe('the target image of a disk copy', () => {
     const file = left(image());
     utimesSync(file, 1, 1);
     assert.throws(() => choose({}), /it was modified after the VM left/);
-    apply(settle('vm1', [file], store));
+    apply(markImagesCurrent('vm1', [file], store));
     assert.throws(() => choose({}), /the only copy of some writes/);
   });
 
@@ -155,8 +155,8 @@ describe('the target image of a disk copy', () => {
     ['too large', () => image('large', Buffer.alloc(4 * MIB))],
     ['its format is qcow2', () => image('other', Buffer.from('514649fb', 'hex'))],
     ['disk "vda" of "vm2"', () => left(image(), 2, 'vm2')],
-    ['no such directory', () => join(folder, 'none/a.raw')],
-    ['neither a file nor a block device', () => folder],
+    ['no such directory', () => join(directory, 'none/a.raw')],
+    ['neither a file nor a block device', () => directory],
   ];
   for (const [why, make] of unfit) {
     it(`is refused even if overwriting is allowed: ${why}`, () => {
@@ -166,22 +166,22 @@ describe('the target image of a disk copy', () => {
   }
 
   it('cannot be used for two disks, even through a symbolic link', () => {
-    symlinkSync(folder, join(folder, 'link'));
+    symlinkSync(directory, join(directory, 'link'));
     const disks = [
-      { target: join(folder, 'new') },
-      { name: 'vdb', target: join(folder, 'link/new') },
+      { target: join(directory, 'new') },
+      { name: 'vdb', target: join(directory, 'link/new') },
     ];
     assert.throws(() => choose(...disks), /another image of this VM/);
   });
 
   it("requires enough free space for all of the VM's disks together", () => {
-    const { bavail, bsize } = statfsSync(folder);
+    const { bavail, bsize } = statfsSync(directory);
     const disks = [...'abcdefgh'].map((name) => ({ name, usedBytes: (bavail * bsize) / 3 }));
     assert.throws(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
   });
 
   it('may not use free space that is reserved for another migration', () => {
-    const { bavail, bsize } = statfsSync(folder);
+    const { bavail, bsize } = statfsSync(directory);
     const large = { usedBytes: bavail * bsize * 0.7 };
     const reserved = [choose({ ...large, name: 'other' })];
     const coming = [{ disk: copiedDisk(large), base: null, hasMedium: false }];
@@ -196,10 +196,10 @@ describe('the target image of a disk copy', () => {
 
   it('uses a local backing file only if its content matches and no migration may overwrite it', async () => {
     const file = image();
-    const sample = () => promised<ImageFingerprints>((done) => files.sample([file], done));
+    const sample = () => toPromise<ImageFingerprints>((done) => files.sample([file], done));
     const base = { file, format: 'raw', likeness: (await sample()).get(file) ?? '' };
     const found = async () =>
-      lookFor(copiedDisk({ bases: [base] }), await sample(), store.records).base;
+      matchLocalFiles(copiedDisk({ bases: [base] }), await sample(), store.records).base;
     assert.equal(await found(), base);
     image('own.raw', Buffer.alloc(3 * MIB, 6));
     assert.equal(await found(), null);
@@ -211,8 +211,8 @@ describe('the target image of a disk copy', () => {
 describe('a stale image', () => {
   it('is refused by absolute path, relative path and symbolic link, while other files are accepted', () => {
     const file = left(image());
-    symlinkSync(file, join(folder, 'link'));
-    for (const name of [file, join(folder, 'link'), relative('.', file)]) {
+    symlinkSync(file, join(directory, 'link'));
+    for (const name of [file, join(directory, 'link'), relative('.', file)]) {
       assert.throws(start(name), /migrated away and took its disk .*\(epoch 2\)/);
     }
     assert.doesNotThrow(start(image('own.raw.copy')));
@@ -220,9 +220,9 @@ describe('a stale image', () => {
 
   it('stays stale when its VM migrates back into a different image', () => {
     const file = left(image());
-    const target = choose({ target: join(folder, 'new.raw') });
-    apply(claim(target, MIGRATION, files));
-    apply(settle('vm1', [target.file], store));
+    const target = choose({ target: join(directory, 'new.raw') });
+    apply(reserveImage(target, MIGRATION, files));
+    apply(markImagesCurrent('vm1', [target.file], store));
     assert.doesNotThrow(start(target.file));
     assert.throws(start(file), /migrated away/);
   });
@@ -264,7 +264,7 @@ describe('the arguments of a destination QEMU', () => {
   it('set drop-cache=off for a copied disk, and the next migration does not inherit that option', () => {
     for (const [before] of cases) {
       const args = withImages({ vm, args: before.split(' ') }, [placed])['args'] as string[];
-      const next = writeCommandLine(readCommandLine(args).map(droppingCache));
+      const next = writeCommandLine(readCommandLine(args).map(withoutDropCacheSetting));
       assert.equal(next.join(' '), args.join(' ').replace(/,(file\.)?drop-cache=off/, ''));
       assert.notDeepEqual(next, args);
     }
@@ -290,20 +290,27 @@ describe('a disk description', () => {
   });
 
   it("is refused if the source's is inconsistent, or if the destination does not support disk migration", () => {
-    const terms = { copied: [copiedDisk({ name: '../x' })], shared: [] };
-    assert.throws(() => readDiskTerms({ launch: { disks: terms }, disks: [copiedDisk()] }), {
-      code: 'ERR_DWCP_PROTOCOL',
-    });
-    for (const each of [terms, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
+    const parameters = { copied: [copiedDisk({ name: '../x' })], shared: [] };
+    assert.throws(
+      () => readDiskParameters({ launch: { disks: parameters }, disks: [copiedDisk()] }),
+      {
+        code: 'ERR_DWCP_PROTOCOL',
+      },
+    );
+    for (const each of [parameters, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
       assert.throws(() => readOffers({}, each), { code: 'ERR_DWCP_FEATURE' });
     }
   });
 
   it('is parsed from --disk options, and malformed or duplicate options are refused', () => {
-    const wishes = (...disk: string[]) => diskOptions({ disks: 'auto', disk, overwrite: true });
-    assert.deepEqual(wishes('a=shared', 'b=/x=y').diskChoices, { a: 'shared', b: '/x=y' });
+    const parseDiskOptions = (...disk: string[]) =>
+      diskOptions({ disks: 'auto', disk, overwrite: true });
+    assert.deepEqual(parseDiskOptions('a=shared', 'b=/x=y').diskChoices, {
+      a: 'shared',
+      b: '/x=y',
+    });
     for (const args of [['a'], ['a=relative'], ['a=/x', 'a=/y'], ['a=copy']]) {
-      assert.throws(() => wishes(...args), { code: 'ERR_DWCP_USAGE' });
+      assert.throws(() => parseDiskOptions(...args), { code: 'ERR_DWCP_USAGE' });
     }
   });
 });

@@ -37,8 +37,8 @@ for (const document of DOCUMENTS) {
       const [top = ''] = path.split('/');
       // Treat text with a slash as a path only if it starts with a directory of the checkout or of
       // src.
-      const roots = ['', 'src'].filter((folder) => existsSync(join(checkout, folder, top)));
-      const isHere = roots.some((folder) => existsSync(join(checkout, folder, path)));
+      const roots = ['', 'src'].filter((directory) => existsSync(join(checkout, directory, top)));
+      const isHere = roots.some((directory) => existsSync(join(checkout, directory, path)));
       return roots.length > 0 && !BUILT.test(path) && !isHere;
     });
     assert.deepEqual(gone, []);
@@ -82,10 +82,10 @@ test('every glossary term is used in the code or the docs', () => {
   const words = [...glossary.matchAll(/^- \*\*([^*]+)\*\*: /gm)].map((match) => match[1] ?? '');
   assert.ok(words.length > 30);
   const used = ['src', 'native', 'bench', 'scripts']
-    .flatMap((folder) =>
-      readdirSync(join(checkout, folder), { recursive: true, encoding: 'utf8' })
+    .flatMap((directory) =>
+      readdirSync(join(checkout, directory), { recursive: true, encoding: 'utf8' })
         .filter((name) => /\.(?:ts|mjs|cc|h)$/.test(name) && !name.includes('node_modules'))
-        .map((name) => read(join(folder, name))),
+        .map((name) => read(join(directory, name))),
     )
     .concat(DOCUMENTS.filter((name) => name !== 'docs/GLOSSARY.md').map(read))
     .join('\n')

@@ -17,10 +17,10 @@ const PORT = 9_500 + 9 * (process.pid % 50);
 test('the three-hosts example migrates its VM, and removes its directory on exit', async (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-three-hosts-'));
   context.after(() => rmSync(directory, { recursive: true, force: true }));
-  const folder = join(directory, 'three-hosts');
+  const directoryPath = join(directory, 'three-hosts');
   const example = spawn(
     process.execPath,
-    [join(checkout, 'examples/three-hosts.mjs'), folder, String(PORT)],
+    [join(checkout, 'examples/three-hosts.mjs'), directoryPath, String(PORT)],
     { env, stdio: ['ignore', 'pipe', 'inherit'] },
   );
   const ended = once(example, 'exit');
@@ -28,13 +28,13 @@ test('the three-hosts example migrates its VM, and removes its directory on exit
     await Promise.race([once(example.stdout, 'data'), ended]);
     assert.equal(example.exitCode, null);
     const dwcp = (...args: readonly string[]) => {
-      const config = ['--json', '--config', join(folder, 'host-a.yaml')];
+      const config = ['--json', '--config', join(directoryPath, 'host-a.yaml')];
       const bin = join(checkout, 'bin/dwcp.js');
       return execFileSync(process.execPath, [bin, ...args, ...config], { env, encoding: 'utf8' });
     };
     // The example waits only for its agents, not for QEMU.
-    await until(() => existsSync(join(folder, 'vm1.qmp')), 'QEMU listens');
-    dwcp('vm', 'adopt', 'vm1', '--qmp', join(folder, 'vm1.qmp'));
+    await until(() => existsSync(join(directoryPath, 'vm1.qmp')), 'QEMU listens');
+    dwcp('vm', 'adopt', 'vm1', '--qmp', join(directoryPath, 'vm1.qmp'));
     const lines = dwcp('migrate', 'vm1', '--to', 'host-b').trim().split('\n');
     const { receipt } = JSON.parse(lines.at(-1) ?? '') as { receipt: { verified: boolean } };
     assert.equal(receipt.verified, true);
@@ -43,5 +43,5 @@ test('the three-hosts example migrates its VM, and removes its directory on exit
     await ended;
   }
   assert.equal(example.exitCode, 0);
-  assert.equal(existsSync(folder), false);
+  assert.equal(existsSync(directoryPath), false);
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { finalize, firstValueFrom, map, type Observable, Subject, share, take, tap } from 'rxjs';
-import { guarded } from '../../src/actors/embedder/guarded.ts';
+import { guardObservable } from '../../src/actors/embedder/guarded.ts';
 
 function fail(): never {
   throw new Error('planted');
@@ -23,7 +23,9 @@ for (const [name, [count, use]] of Object.entries(USES)) {
   test(`an exception in ${name} is reported, and other subscribers keep receiving values`, async () => {
     const source = new Subject<number>();
     const reports: string[] = [];
-    const values$ = guarded(source, 'values$', ({ code, message }) => reports.push(code + message));
+    const values$ = guardObservable(source, 'values$', ({ code, message }) =>
+      reports.push(code + message),
+    );
     const seen: number[] = [];
     use(values$);
     values$.subscribe((value) => seen.push(value));
@@ -39,7 +41,7 @@ for (const [name, [count, use]] of Object.entries(USES)) {
 
 test('unsubscribing from a guarded observable unsubscribes from its source', async () => {
   const source = new Subject<number>();
-  const values$ = guarded(source, 'values$', assert.ifError);
+  const values$ = guardObservable(source, 'values$', assert.ifError);
   values$.pipe(map(String)).subscribe().unsubscribe();
   values$.pipe(take(1)).subscribe();
   const first = firstValueFrom(values$);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { killVms } from '../../bench/migration/vm-folder.ts';
+import { killVms } from '../../bench/migration/vm-directory.ts';
 import { shortPath } from '../../src/hypervisors/short-path.ts';
 
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
@@ -13,18 +13,18 @@ const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 for (const kind of ['memory', 'direct', 'stream', 'disk']) {
   test(`a process exits by itself after its nodes are stopped during a migration (${kind})`, () => {
     // Make the data directory paths longer than a Unix socket's path may be.
-    const folder = mkdtempSync(join(tmpdir(), 'dwcp-stop-'.repeat(12)));
-    const run = spawnSync(process.execPath, [HOST, folder, kind], {
+    const directory = mkdtempSync(join(tmpdir(), 'dwcp-stop-'.repeat(12)));
+    const run = spawnSync(process.execPath, [HOST, directory, kind], {
       encoding: 'utf8',
       timeout: 120_000,
     });
-    killVms(folder);
+    killVms(directory);
     for (const id of ['a', 'b']) {
-      const link = shortPath(join(folder, id, 'data'), '');
+      const link = shortPath(join(directory, id, 'data'), '');
       killVms(link);
       rmSync(link);
     }
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
     assert.deepEqual([run.status, run.stdout], [0, 'ERR_DWCP_CLOSED\n'], run.stderr);
   });
 }

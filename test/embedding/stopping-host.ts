@@ -12,21 +12,21 @@ import { saveNode } from '../../src/identity/files.ts';
 import { memoryGuest, qemuGuest, startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
 
-const [, , folder = '', kind = ''] = process.argv;
+const [, , directory = '', kind = ''] = process.argv;
 const host = '127.0.0.1';
 const qemu = JSON.parse(execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8' }));
 const authority = await createAuthority();
 
 async function start(id: string, peer: string, port: number) {
-  const identity = saveNode(join(folder, id), await issueNode(authority, id));
-  const dataDir = join(folder, id, 'data');
+  const identity = saveNode(join(directory, id), await issueNode(authority, id));
+  const dataDir = join(directory, id, 'data');
   const peers = [{ id: peer, host, port }];
   return startNode({ id, identity, dataDir, peers, qemu, listen: { host, port: 0 } });
 }
 
 function guest() {
   if (kind === 'memory') return memoryGuest({ name: 'vm', memoryBytes: 2 ** 24 });
-  const noise = join(folder, 'noise.bin');
+  const noise = join(directory, 'noise.bin');
   writeFileSync(noise, randomBytes(2 ** 24));
   const filled =
     kind === 'disk'
@@ -42,7 +42,7 @@ const a = await start('a', 'b', b.address.controlPort);
 await until(() => a.group().leader !== null, 'a leader');
 await a.adopt(guest());
 const slowly = { to: 'b', maxBandwidth: 2 ** 18, disks: 'copy' } as const;
-const move = a.migrate('vm', { ...slowly, allowPostcopy: kind === 'stream' });
-await firstValueFrom(move.progress$.pipe(first(({ wireBytes }) => wireBytes > 0)));
+const migration = a.migrate('vm', { ...slowly, allowPostcopy: kind === 'stream' });
+await firstValueFrom(migration.progress$.pipe(first(({ wireBytes }) => wireBytes > 0)));
 await Promise.all([a.stop(), b.stop()]);
-console.log(await move.done.catch(({ code }) => code));
+console.log(await migration.done.catch(({ code }) => code));

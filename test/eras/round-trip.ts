@@ -13,7 +13,7 @@ import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
-import { MemoryWitness } from '../soak/witness.ts';
+import { MemoryHeartbeatReader } from '../soak/heartbeat-reader.ts';
 import { startCluster } from '../util/cluster.ts';
 import { assertNoDifference } from '../util/no-difference.ts';
 import { type UntilOptions, until } from '../util/until.ts';
@@ -29,7 +29,7 @@ const RETRY: UntilOptions = {
 
 export interface RoundTrip {
   readonly seed: number;
-  readonly moves: number;
+  readonly migrationCount: number;
   readonly killed: readonly string[];
   /**
    * Null if the VM never ran twice and is now running intact on the host that all agents name as
@@ -40,7 +40,7 @@ export interface RoundTrip {
 
 export async function roundTrip(seed: number): Promise<RoundTrip> {
   const scratch = mkdtempSync(join(tmpdir(), 'dwcp-eras-'));
-  const witness = new MemoryWitness(join(scratch, 'beats'));
+  const heartbeatReader = new MemoryHeartbeatReader(join(scratch, 'beats'));
   let cluster: DemoCluster | undefined;
   try {
     cluster = await startCluster({
@@ -50,22 +50,22 @@ export async function roundTrip(seed: number): Promise<RoundTrip> {
     });
     const trip = new Trip(cluster, seed);
     const failure = await trip.run().then(() => null, String);
-    const unheard = witness.judge.spans().length < 2 ? 'the witness heard no move' : null;
+    const problem = heartbeatReader.judge.spans().length < 2 ? 'the witness heard no move' : null;
     return {
       seed,
-      moves: trip.moves,
+      migrationCount: trip.migrationCount,
       killed: trip.killed,
-      fault: witness.judge.violation ?? failure ?? unheard,
+      fault: heartbeatReader.judge.violation ?? failure ?? problem,
     };
   } finally {
     await cluster?.stop();
-    witness.close();
+    heartbeatReader.close();
     rmSync(scratch, { recursive: true });
   }
 }
 
 class Trip {
-  moves = 0;
+  migrationCount = 0;
   readonly killed: string[] = [];
   readonly #cluster: DemoCluster;
   readonly #faults: SeededStream;
@@ -82,10 +82,10 @@ class Trip {
     await until(() => this.#client('a').startGuest('memory', VM, guest), 'the VM starts', RETRY);
     for (const engine of ['pbft', 'raft'] as const) {
       let isChanged = false;
-      const moving = until(
+      const migration = until(
         async () => {
           const wasChanged = isChanged;
-          return (await this.#move()) && wasChanged;
+          return (await this.#migrate()) && wasChanged;
         },
         `the VM moves under ${engine}`,
         RETRY,
@@ -93,7 +93,7 @@ class Trip {
       const changing = this.#change(engine).finally(() => {
         isChanged = true;
       });
-      await Promise.all([changing, moving]);
+      await Promise.all([changing, migration]);
     }
     await until(() => this.#isSettled(), 'the VM runs once, where all hosts say', RETRY);
   }
@@ -122,12 +122,12 @@ class Trip {
     await this.#cluster.restart(victim);
   }
 
-  async #move(): Promise<boolean> {
+  async #migrate(): Promise<boolean> {
     const to = hostAt(this.#targets.below(HOSTS.length));
     const from = await this.#ownerFor(to);
     if (from === undefined || from === to) return false;
     assertNoDifference(await this.#client(from).migrate(VM, { to }, () => {}));
-    this.moves += 1;
+    this.migrationCount += 1;
     return true;
   }
 

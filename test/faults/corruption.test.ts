@@ -1,6 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import {
+  assertEqualMemory,
+  dialJoined,
+  MIB,
+  pairUp,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { HEADER_BYTES } from './frames.ts';
 import { tcpProxy } from './tcp-proxy.ts';
@@ -23,11 +29,11 @@ async function findsDamage(
   });
   try {
     await dialJoined(pair.dialling, pair.source, proxy.port);
-    const moving = move(pair, 8 * MIB);
+    const transfer = transferPages(pair, 8 * MIB);
     await until(() => pair.lost.length > 0);
     assert.ok(damaged);
     await dialJoined(pair.dialling, pair.source, pair.port);
-    assertEqualMemory(await moving);
+    assertEqualMemory(await transfer);
     assert.equal(pair.target.counters().chunksCorrupt, 1);
     assert.ok(pair.source.counters().chunksReinjected > 0, 'nothing was sent again');
     assert.equal(pair.lost.length, 1);

@@ -12,7 +12,13 @@ import type {
 } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { Outcome } from '../../src/util/errors.ts';
-import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import {
+  assertEqualMemory,
+  dialJoined,
+  MIB,
+  pairUp,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 
 const STRANGERS = 10_000;
@@ -77,13 +83,13 @@ test('10,000 silent connections use little memory, block no transfer and are eve
   const count = affordable();
   const pair = await pairUp({ streams: 2 });
   try {
-    assertEqualMemory(await move(pair, 16 * MIB, undefined, 1));
+    assertEqualMemory(await transferPages(pair, 16 * MIB, undefined, 1));
     const before = residentBytes();
     const { reports } = strangers(pair.port, count);
     // Transfers continue during the flood, and a legitimate peer can still connect.
     let transfers = 0;
     while (reports.length === 0) {
-      assertEqualMemory(await move(pair, 4 * MIB, undefined, 100 + transfers));
+      assertEqualMemory(await transferPages(pair, 4 * MIB, undefined, 100 + transfers));
       transfers += 1;
     }
     assert.deepEqual(
@@ -91,7 +97,7 @@ test('10,000 silent connections use little memory, block no transfer and are eve
       { what: 'opened', opened: count, failed: 0, closed: 0 },
     );
     await dialJoined(pair.dialling, pair.source, pair.port);
-    assertEqualMemory(await move(pair, 16 * MIB, undefined, 50));
+    assertEqualMemory(await transferPages(pair, 16 * MIB, undefined, 50));
     assert.ok(transfers > 0);
     assert.equal(pair.source.counters().streams, 3);
     const grown = residentBytes() - before;

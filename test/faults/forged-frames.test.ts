@@ -11,15 +11,15 @@ import {
 import {
   assertEqualMemory,
   MIB,
-  move,
   type Pair,
   pairUp,
   someKeys,
+  transferPages,
 } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
+import { encryptedFrame } from './encrypted-frames.ts';
 import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';
-import { sealedFrame } from './sealed-frames.ts';
 
 const PAGES = 64;
 const NAME = { transferId: 1000, epoch: 3 };
@@ -30,7 +30,7 @@ interface Field {
   readonly pair: Pair;
   readonly region: NativeRegion;
   /** Encrypts with the source's keys, which lets the test impersonate the source. */
-  readonly sealer: FrameEncryptor;
+  readonly encryptor: FrameEncryptor;
   writtenPages(): number;
   closeTransfer(): void;
   close(): void;
@@ -42,15 +42,15 @@ async function field(): Promise<Field> {
   const region = createRegion({ name: 'sealed', sizeBytes: PAGES * 4096 });
   fillRegion(region, 5, 0);
   const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
-  const sealer = new FrameEncryptor(keys.sendSecret, 16);
+  const encryptor = new FrameEncryptor(keys.sendSecret, 16);
   const writtenPages = (): number => receiver.counters().writtenPages;
   // The source's own stream uses this key's first nonces, so skip past them.
   for (let drawn = 0; drawn < 1000; drawn += 1) {
-    sealer.encryptChunk(Buffer.alloc(48), Buffer.alloc(1));
-    sealer.encryptSmall(Buffer.alloc(48), Buffer.alloc(0));
+    encryptor.encryptChunk(Buffer.alloc(48), Buffer.alloc(1));
+    encryptor.encryptSmall(Buffer.alloc(48), Buffer.alloc(0));
   }
   const closeTransfer = (): void => receiver.close();
-  return { pair, region, sealer, writtenPages, closeTransfer, close: () => pair.close() };
+  return { pair, region, encryptor, writtenPages, closeTransfer, close: () => pair.close() };
 }
 
 /** Sends the frames on a new connection, and returns why the target closed it. */
@@ -79,20 +79,24 @@ test('an encrypted frame with a flipped bit in header, nonce, body or tag closes
   try {
     const before = digestPages(own.region, 0, PAGES);
     const frames: readonly (readonly [string, Buffer])[] = [
-      ['a chunk of pages', sealedFrame(own.sealer, PAGE_FIELDS, PAGE_BODY)],
+      ['a chunk of pages', encryptedFrame(own.encryptor, PAGE_FIELDS, PAGE_BODY)],
       [
         'a chunk of bytes',
-        sealedFrame(
-          own.sealer,
+        encryptedFrame(
+          own.encryptor,
           { type: FRAME_TYPE.chunkBytes, ...FIRST, rawBytes: 64 },
           Buffer.alloc(64),
         ),
       ],
       [
         'an acknowledgement',
-        sealedFrame(own.sealer, { type: FRAME_TYPE.ack, ...FIRST, credit: 1e9 }, Buffer.alloc(8)),
+        encryptedFrame(
+          own.encryptor,
+          { type: FRAME_TYPE.ack, ...FIRST, credit: 1e9 },
+          Buffer.alloc(8),
+        ),
       ],
-      ['a reset', sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0))],
+      ['a reset', encryptedFrame(own.encryptor, { type: RESET, ...NAME }, Buffer.alloc(0))],
     ];
     let forged = 0;
     for (const [what, good] of frames) {
@@ -109,7 +113,7 @@ test('an encrypted frame with a flipped bit in header, nonce, body or tag closes
     assert.equal(own.pair.target.counters().framesForged, forged);
     assert.deepEqual(digestPages(own.region, 0, PAGES), before);
     assert.equal(own.writtenPages(), 0);
-    assertEqualMemory(await move(own.pair, MIB));
+    assertEqualMemory(await transferPages(own.pair, MIB));
   } finally {
     own.close();
   }
@@ -136,23 +140,23 @@ test('on an encrypted link, a plaintext frame or one with the wrong key closes i
       ],
       [
         'a chunk of a stranger',
-        sealedFrame(stranger, PAGE_FIELDS, PAGE_BODY),
+        encryptedFrame(stranger, PAGE_FIELDS, PAGE_BODY),
         /CORRUPT: .*failed authentication/,
       ],
       [
         'a forged acknowledgement',
-        sealedFrame(stranger, ack, Buffer.alloc(0)),
+        encryptedFrame(stranger, ack, Buffer.alloc(0)),
         /CORRUPT: .*failed authentication/,
       ],
       [
         'our own direction, reflected',
-        sealedFrame(other, PAGE_FIELDS, PAGE_BODY),
+        encryptedFrame(other, PAGE_FIELDS, PAGE_BODY),
         /CORRUPT: .*failed authentication/,
       ],
       ['less than a nonce and a tag', cutShort(), /PROTOCOL: .*length/],
       [
         'a sealed join',
-        sealedFrame(stranger, { type: FRAME_TYPE.join }, PAGE_BODY.subarray(0, 9)),
+        encryptedFrame(stranger, { type: FRAME_TYPE.join }, PAGE_BODY.subarray(0, 9)),
         /PROTOCOL/,
       ],
     ];
@@ -161,14 +165,14 @@ test('on an encrypted link, a plaintext frame or one with the wrong key closes i
     }
     assert.deepEqual(digestPages(own.region, 0, PAGES), before);
     assert.equal(own.writtenPages(), 0);
-    assertEqualMemory(await move(own.pair, MIB));
+    assertEqualMemory(await transferPages(own.pair, MIB));
   } finally {
     own.close();
   }
 });
 
 function cutShort(): Buffer {
-  const bytes = sealedFrame(
+  const bytes = encryptedFrame(
     new FrameEncryptor(Buffer.alloc(32), 16),
     { type: RESET },
     Buffer.alloc(0),
@@ -181,11 +185,11 @@ function cutShort(): Buffer {
 test('an unencrypted link refuses an encrypted frame', async () => {
   const pair = await pairUp({ streams: 0 });
   try {
-    const sealer = new FrameEncryptor(Buffer.alloc(32), 16);
+    const encryptor = new FrameEncryptor(Buffer.alloc(32), 16);
     const peer = new RawPeer(pair.port);
     await peer.join();
     peer.drain();
-    peer.send(sealedFrame(sealer, { type: RESET, ...NAME }, Buffer.alloc(0)));
+    peer.send(encryptedFrame(encryptor, { type: RESET, ...NAME }, Buffer.alloc(0)));
     await peer.gone;
     await until(() => pair.lost.length > 0);
     assert.match(pair.lost[0]?.message ?? '', /an encrypted frame on an unencrypted link/);
@@ -197,11 +201,11 @@ test('an unencrypted link refuses an encrypted frame', async () => {
 test('a replayed reset or acknowledgement closes its stream, whichever stream it arrives on', async () => {
   const own = await field();
   try {
-    const reset = sealedFrame(own.sealer, { type: RESET, ...NAME }, Buffer.alloc(0));
+    const reset = encryptedFrame(own.encryptor, { type: RESET, ...NAME }, Buffer.alloc(0));
     assert.match(await endOf(own, reset, reset), /PROTOCOL: .*rejected as a replay/);
     assert.match(await endOf(own, reset), /PROTOCOL: .*rejected as a replay/);
     const ack = { type: FRAME_TYPE.ack, ...NAME, credit: 9 };
-    const credit = sealedFrame(own.sealer, ack, Buffer.alloc(0));
+    const credit = encryptedFrame(own.encryptor, ack, Buffer.alloc(0));
     assert.match(await endOf(own, credit, credit), /PROTOCOL: .*rejected as a replay/);
     assert.equal(own.pair.target.counters().framesReplayed, 3);
   } finally {
@@ -213,7 +217,7 @@ test('a replayed chunk is ignored as a duplicate during its transfer, and refuse
   const own = await field();
   const { pair, region } = own;
   try {
-    const chunk = sealedFrame(own.sealer, PAGE_FIELDS, PAGE_BODY);
+    const chunk = encryptedFrame(own.encryptor, PAGE_FIELDS, PAGE_BODY);
     const peer = new RawPeer(pair.port);
     await peer.join();
     peer.drain();

@@ -4,7 +4,13 @@ import { after, before, test } from 'node:test';
 import fc from 'fast-check';
 import { createRegion, digestPages, fillRegion, type NativeRegion } from '../../src/native.ts';
 import type { PageReceiver } from '../../src/ports/transport.ts';
-import { assertEqualMemory, MIB, move, type Pair, pairUp } from '../transports/bulk-pair.ts';
+import {
+  assertEqualMemory,
+  MIB,
+  type Pair,
+  pairUp,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';
@@ -52,7 +58,7 @@ async function endOf(bytes: Uint8Array, joined: boolean): Promise<string> {
 
 async function assertOthersUnaffected(): Promise<void> {
   assert.equal(pair.source.counters().streams, 2);
-  assertEqualMemory(await move(pair, MIB));
+  assertEqualMemory(await transferPages(pair, MIB));
 }
 
 function assertUntouched(): void {
@@ -222,7 +228,7 @@ test('an acknowledgement of data that was never sent closes its connection, and 
     // The bandwidth limit keeps the transfer running until the hostile peer has been disconnected.
     own.target.setMaxBandwidth(16 * 1024);
     let told = '';
-    const moved = await move(turned, MIB, () => {
+    const transferResult = await transferPages(turned, MIB, () => {
       void (async () => {
         const peer = new RawPeer(own.port);
         await peer.join();
@@ -234,7 +240,7 @@ test('an acknowledgement of data that was never sent closes its connection, and 
         own.target.setMaxBandwidth(0);
       })();
     });
-    assertEqualMemory(moved);
+    assertEqualMemory(transferResult);
     assert.match(told, /PROTOCOL: .*never sent/);
   } finally {
     own.close();
@@ -245,18 +251,18 @@ test('a replayed chunk is counted as a duplicate and written only once, even if 
   const own = await pairUp({ streams: 0, windowBytes: MIB, chunkBytes: 64 * 1024 });
   try {
     const target = createRegion({ name: 'replay', sizeBytes: PAGES * 4096 });
-    const landing = own.target.receivePages({ ...NAME, region: target }, () => {});
+    const receiver = own.target.receivePages({ ...NAME, region: target }, () => {});
     const peer = new RawPeer(own.port);
     await peer.join();
     peer.drain();
     peer.send(pageChunk(good, [run], 0x11));
-    await until(() => landing.counters().writtenPages === 2);
+    await until(() => receiver.counters().writtenPages === 2);
     const once = digestPages(target, 0, PAGES);
     peer.send(pageChunk(good, [run], 0x11));
     peer.send(pageChunk(good, [{ firstPage: 7, count: 3 }], 0x22));
     await until(() => own.target.counters().chunksDuplicate === 2);
     assert.deepEqual(digestPages(target, 0, PAGES), once);
-    assert.equal(landing.counters().writtenPages, 2);
+    assert.equal(receiver.counters().writtenPages, 2);
     peer.close();
   } finally {
     own.close();

@@ -37,13 +37,13 @@ export class RawPeer {
 
   #take(bytes: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      const look = (): void => {
+      const poll = (): void => {
         const got = this.socket.read(bytes) as Buffer | null;
         if (got === null) return;
-        this.socket.off('readable', look);
+        this.socket.off('readable', poll);
         resolve(got);
       };
-      this.socket.on('readable', look);
+      this.socket.on('readable', poll);
       this.gone.then(() => reject(new Error('the connection was closed')));
     });
   }

@@ -6,7 +6,13 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Worker } from 'node:worker_threads';
 import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
-import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import {
+  assertEqualMemory,
+  dialJoined,
+  MIB,
+  pairUp,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { RawPeer } from './raw-peer.ts';
 
@@ -30,7 +36,7 @@ test('a peer that stops reading ties up at most one window of buffers, and does 
     sender.send(pages);
     await until(() => stuck.target.counters().chunksSent > 0);
     for (let transfer = 0; transfer < 4; transfer++) {
-      assertEqualMemory(await move(busy, 16 * MIB, undefined, 60 + transfer));
+      assertEqualMemory(await transferPages(busy, 16 * MIB, undefined, 60 + transfer));
     }
     const { stagingBytes, chunksSent } = stuck.target.counters();
     assert.ok(stagingBytes <= windowBytes + MIB, `${stagingBytes} bytes are staged`);
@@ -39,14 +45,14 @@ test('a peer that stops reading ties up at most one window of buffers, and does 
     // Once the stalled peer is gone, the chunks that it never read go to the next stream.
     peer.close();
     await until(() => stuck.target.counters().streams === 0);
-    const landed = createRegion({ name: 'read', sizeBytes: region.sizeBytes });
-    stuck.source.receivePages({ transferId: 7, epoch: 1, region: landed }, () => {});
+    const received = createRegion({ name: 'read', sizeBytes: region.sizeBytes });
+    stuck.source.receivePages({ transferId: 7, epoch: 1, region: received }, () => {});
     await dialJoined(stuck.dialling, stuck.source, stuck.port);
     await until(() => events.length > 0);
     assert.deepEqual(events, ['batchAcked']);
     assert.ok(stuck.target.counters().chunksReinjected > 0);
     const count = region.sizeBytes / 4096;
-    assert.ok(Buffer.from(digestPages(landed, 0, count)).equals(digestPages(region, 0, count)));
+    assert.ok(Buffer.from(digestPages(received, 0, count)).equals(digestPages(region, 0, count)));
   } finally {
     busy.close();
     stuck.close();
@@ -63,8 +69,8 @@ const WRITER = `
 
 test("return data from a tunnel's local socket is buffered only up to a limit while the event loop is blocked", async () => {
   const pair = await pairUp({ streams: 1 });
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-return-'));
-  const connectPath = join(folder, 'target');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-return-'));
+  const connectPath = join(directory, 'target');
   const bytes = 32 * MIB;
   const writer = new Worker(WRITER, { eval: true, workerData: { path: connectPath, bytes } });
   try {
@@ -96,6 +102,6 @@ test("return data from a tunnel's local socket is buffered only up to a limit wh
   } finally {
     await writer.terminate();
     pair.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 });

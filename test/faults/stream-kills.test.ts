@@ -11,9 +11,9 @@ import {
   assertEqualMemory,
   dialJoined,
   MIB,
-  move,
   type Pair,
   pairUp,
+  transferPages,
 } from '../transports/bulk-pair.ts';
 import { tcpProxy } from './tcp-proxy.ts';
 
@@ -44,12 +44,12 @@ class Draw {
  */
 function whenever(due: () => boolean, act: () => void): () => void {
   let stopped = false;
-  const look = (): void => {
+  const poll = (): void => {
     if (stopped) return;
     if (due()) act();
-    else setImmediate(look);
+    else setImmediate(poll);
   };
-  look();
+  poll();
   return () => {
     stopped = true;
   };
@@ -73,7 +73,7 @@ test(`pages arrive intact when streams are killed at random moments, ${REPETITIO
     const stops: (() => void)[] = [];
     try {
       pair.source.setMaxBandwidth((50 + draw.below(300)) * MIB);
-      const moved = await move(pair, (2 + draw.below(6)) * MIB, () => {
+      const transferResult = await transferPages(pair, (2 + draw.below(6)) * MIB, () => {
         for (let kills = 1 + draw.below(streams - 1); kills > 0; kills--) {
           const at = draw.below(60);
           stops.push(
@@ -84,7 +84,7 @@ test(`pages arrive intact when streams are killed at random moments, ${REPETITIO
           );
         }
       });
-      assertEqualMemory(moved);
+      assertEqualMemory(transferResult);
       reinjected += pair.source.counters().chunksReinjected;
       killed += streams - pair.source.counters().streams;
     } catch (cause) {
@@ -105,13 +105,13 @@ test('chunks in flight on a killed stream are resent over the other streams', as
   const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 200_000);
   try {
     const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
-    const moved = await move(pair, 32 * MIB, () => {
+    const transferResult = await transferPages(pair, 32 * MIB, () => {
       whenever(
         () => proxy.swallowedBytes() > 0,
         () => doomed.close(),
       );
     });
-    assertEqualMemory(moved);
+    assertEqualMemory(transferResult);
     assert.ok(pair.source.counters().chunksReinjected > 0);
     assert.equal(pair.source.counters().streams, 2);
   } finally {
@@ -123,7 +123,7 @@ test('chunks in flight on a killed stream are resent over the other streams', as
 test("a tunnelled byte stream arrives intact while the link's streams are killed one after another", async () => {
   const pair = await pairUp({ streams: 4, windowBytes: MIB, chunkBytes: 64 * 1024 });
   const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 300_000);
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-kills-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-kills-'));
   const name = { transferId: 5, epoch: 2 };
   const bytes = Buffer.alloc(24 * MIB);
   for (let at = 0; at < bytes.length; at += 4) bytes.writeUInt32LE(at, at);
@@ -133,14 +133,14 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
   );
   try {
     const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
-    const connectPath = join(folder, 'target');
+    const connectPath = join(directory, 'target');
     await new Promise<void>((resolve) => sink.listen(connectPath, resolve));
     const windowBytes = MIB;
     await new Promise<void>((resolve, reject) => {
       pair.target.receiveBytes({ ...name, connectPath, windowBytes }, (event) => {
         if (event.type === 'failed') reject(event.error);
       });
-      const listenPath = join(folder, 'source');
+      const listenPath = join(directory, 'source');
       pair.source.sendBytes({ ...name, listenPath, windowBytes }, (event) => {
         if (event.type === 'drained') resolve();
         else if (event.type === 'failed') reject(event.error);
@@ -170,6 +170,6 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
     sink.close();
     proxy.close();
     pair.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 });

@@ -13,7 +13,7 @@ import { type DwcpNode, startNode } from '../../src/index.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-refusals-'));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-refusals-'));
 const ours = await createAuthority();
 const [portOfM = 0, portOfZ = 0] = await freePorts(2);
 const address = { host: '127.0.0.1', port: portOfM };
@@ -24,13 +24,13 @@ async function start(
   id: string,
   { disk = id, port = 0, authority = ours } = {},
 ): Promise<DwcpNode> {
-  const keys = join(folder, `keys-${nodes.length}`);
+  const keys = join(directory, `keys-${nodes.length}`);
   const identity = saveNode(keys, await issueNode(authority, id));
   const node = await startNode({
     id,
     peers: [],
     identity,
-    dataDir: join(folder, disk),
+    dataDir: join(directory, disk),
     listen: { host: '127.0.0.1', port },
     group: id === 'm' ? { voters: ['m'], electionMs: 1_000 } : { voters: [], join: true },
     streams: 1,
@@ -42,7 +42,7 @@ async function start(
 
 after(async () => {
   await Promise.all(nodes.map((node) => node.stop()));
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 const m = await start('m', { port: portOfM });
@@ -85,7 +85,7 @@ test("a member's address that answers with another identity gets no link, and th
 
 test('a host may rejoin from a new address, but halts if started from an old copy of its data directory', async () => {
   await a.stop();
-  cpSync(join(folder, 'a'), join(folder, 'old-a'), { recursive: true });
+  cpSync(join(directory, 'a'), join(directory, 'old-a'), { recursive: true });
   const [port = 0] = await freePorts(1);
   const moved = await start('a', { port });
   await until(() => addresses().includes(`a 127.0.0.1:${port}`), 'the log has the new address');

@@ -13,7 +13,7 @@ import { StateFacade } from '../../src/actors/sync/state/facade.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
 import type { OpenRaftLog } from '../../src/protocols/raft/log-storage.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { Fleet } from '../integration/fleet.ts';
 import { until, untilEqual } from '../util/until.ts';
 
@@ -36,7 +36,7 @@ before(async () => {
     );
     await Promise.all(
       vms.map((vm) =>
-        promised((done) => ownership.propose({ type: 'register', vm, host: 'a' }, null, done)),
+        toPromise((done) => ownership.propose({ type: 'register', vm, host: 'a' }, null, done)),
       ),
     );
   }

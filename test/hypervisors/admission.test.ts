@@ -9,10 +9,10 @@ import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
 import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { requireNeeds } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { Target } from '../../src/ports/vmm/disk-images.ts';
-import { judgeNeeds } from '../../src/protocols/vmm/admission.ts';
+import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';
 import { watchTarget } from '../../src/protocols/vmm/disks/intact.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { call, runSteps, type Steps, sleep } from '../../src/util/steps.ts';
 import { testQemu } from '../disks/images.ts';
 
@@ -67,7 +67,7 @@ test('an exception in a later step of an asynchronous operation fails that opera
     yield* call(() => fs.statSync(absent));
   }
   await assert.rejects(
-    promised((done) => runSteps(clock, steps(), done)),
+    toPromise((done) => runSteps(clock, steps(), done)),
     { code: 'ERR_DWCP_GUEST_FAILED' },
   );
 });
@@ -75,6 +75,6 @@ test('an exception in a later step of an asynchronous operation fails that opera
 test("a missing volume that a site's hook may still activate is a warning, but an error at cutover", () => {
   const need = { kind: 'file', use: 'disk', path: absent } as const;
   const unmet = [{ need, problem: 'it is missing', hint: '', isUncertain: true }];
-  assert.match(String(judgeNeeds(unmet, 'migration')), /it is missing/);
-  assert.throws(() => judgeNeeds(unmet, 'cutover'), /it is missing/);
+  assert.match(String(checkUnmetNeeds(unmet, 'migration')), /it is missing/);
+  assert.throws(() => checkUnmetNeeds(unmet, 'cutover'), /it is missing/);
 });

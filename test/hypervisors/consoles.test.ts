@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { consoleOf } from '../../src/hypervisors/qemu/consoles/arguments.ts';
 import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
-import { counterpartOf } from '../../src/hypervisors/vmm/host/addresses.ts';
+import { localAddressInSubnetOf } from '../../src/hypervisors/vmm/host/addresses.ts';
 
 test('a VNC or SPICE option that is rewritten to the next port keeps its other settings', () => {
   for (const [name, value, moved] of [
@@ -25,7 +25,7 @@ test("a console's listen address maps to this host's address in the same subnet,
   const own = cidrs.map((cidr) => ({ cidr }));
   assert.deepEqual(
     ['10.1.0.1', '192.168.0.1', 'fd00::1', 'fe80::1', 'unknown'].map((at) =>
-      counterpartOf(at, own),
+      localAddressInSubnetOf(at, own),
     ),
     ['10.1.0.2', '127.0.0.1', 'fd00::2', '::1', '127.0.0.1'],
   );

@@ -6,7 +6,7 @@ import { afterEach, test } from 'node:test';
 import {
   capacityBytes,
   freeMemoryBytes,
-  lacksMemory,
+  memoryShortageError,
   reserveMemory,
 } from '../../src/hypervisors/free-memory.ts';
 import { deviceName } from '../../src/hypervisors/vmm/memory.ts';
@@ -51,11 +51,11 @@ interface Pool {
 
 function plantPool(root: string, { freeGib, reservedGib = 0, onDemandGib = 0 }: Pool): string {
   const pages = (gib: number): string => `${(gib * GIB) / HUGE_PAGE_BYTES}\n`;
-  const folder = 'sys/kernel/mm/hugepages/hugepages-2048kB';
-  plant(root, `${folder}/free_hugepages`, pages(freeGib));
-  plant(root, `${folder}/resv_hugepages`, pages(reservedGib));
-  plant(root, `${folder}/nr_overcommit_hugepages`, pages(onDemandGib));
-  plant(root, `${folder}/surplus_hugepages`, '0\n');
+  const directory = 'sys/kernel/mm/hugepages/hugepages-2048kB';
+  plant(root, `${directory}/free_hugepages`, pages(freeGib));
+  plant(root, `${directory}/resv_hugepages`, pages(reservedGib));
+  plant(root, `${directory}/nr_overcommit_hugepages`, pages(onDemandGib));
+  plant(root, `${directory}/surplus_hugepages`, '0\n');
   return root;
 }
 
@@ -115,9 +115,9 @@ test('a VM backed by huge pages does not reduce the free ordinary memory', () =>
 
 test('free huge pages count as free memory only for a VM that uses huge pages', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
-  assert.equal(lacksMemory('db', HUGE(16), { root }), null);
+  assert.equal(memoryShortageError('db', HUGE(16), { root }), null);
   assert.equal(capacityBytes({ root }), 20 * GIB);
-  const refusal = lacksMemory('db', SMALL(16), { root });
+  const refusal = memoryShortageError('db', SMALL(16), { root });
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
   assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
   assert.match(
@@ -128,15 +128,15 @@ test('free huge pages count as free memory only for a VM that uses huge pages', 
 
 test('the refusal of a VM for lack of huge pages says how many are missing and which sysfs file adds them', () => {
   const root = plantPool(host(64), { freeGib: 1 });
-  const refusal = lacksMemory('db', HUGE(2), { root });
+  const refusal = memoryShortageError('db', HUGE(2), { root });
   assert.match(refusal?.message ?? '', /2\.0 GiB in huge pages of 2\.0 MiB, and 1\.0 GiB of these/);
   assert.match(refusal?.hint ?? '', /hugepages-2048kB\/nr_hugepages by 512 on/);
-  assert.equal(lacksMemory('db', HUGE(2), { root: host(64) })?.code, 'ERR_DWCP_NO_ROOM');
+  assert.equal(memoryShortageError('db', HUGE(2), { root: host(64) })?.code, 'ERR_DWCP_NO_ROOM');
 });
 
 test('huge pages that the kernel can allocate on demand count as free', () => {
   const root = plantPool(host(64), { freeGib: 0, onDemandGib: 8 });
-  assert.equal(lacksMemory('db', HUGE(8), { root }), null);
+  assert.equal(memoryShortageError('db', HUGE(8), { root }), null);
 });
 
 test('memory reserved for an incoming migration does not count as free until the reservation is released', () => {
@@ -158,10 +158,13 @@ test('memoryOvercommit adds a share of the non-huge-page memory to the capacity,
     fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''),
   );
   assert.equal(capacityBytes({ root }), 0);
-  assert.match(lacksMemory('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
+  assert.match(memoryShortageError('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
   const generous = { root, memoryOvercommit: 1.5 };
   assert.equal(capacityBytes(generous), 40 * GIB);
-  assert.equal(lacksMemory('db', SMALL(40), generous), null);
-  assert.match(lacksMemory('db', SMALL(41), generous)?.message ?? '', /40\.0 GiB .* of 1\.5$/);
-  assert.equal(lacksMemory('db', HUGE(1), generous)?.code, 'ERR_DWCP_NO_ROOM');
+  assert.equal(memoryShortageError('db', SMALL(40), generous), null);
+  assert.match(
+    memoryShortageError('db', SMALL(41), generous)?.message ?? '',
+    /40\.0 GiB .* of 1\.5$/,
+  );
+  assert.equal(memoryShortageError('db', HUGE(1), generous)?.code, 'ERR_DWCP_NO_ROOM');
 });

@@ -10,7 +10,7 @@ import {
   kill,
   readStartTicks,
   thaw,
-} from '../../src/hypervisors/process-fence.ts';
+} from '../../src/hypervisors/process-control.ts';
 import { QemuHandover } from '../../src/hypervisors/vmm/handover/handover.ts';
 import { processStorage } from '../../src/hypervisors/vmm/handover/process-storage.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
@@ -21,7 +21,7 @@ import {
 } from '../../src/protocols/vmm/handover/plan.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
 const UNSAFE = { cache: { direct: false, 'no-flush': true } };
@@ -39,7 +39,7 @@ function plan(chain: readonly object[], facts: Partial<HandoverFacts> = {}): Pro
   const execute = (command: string, _: unknown, done: Completion<unknown>): void =>
     done(succeeded(command === 'query-blockstats' ? [{ ...drive, device: 'root' }] : nodes));
   const usual = { vm: 'web', copiedFiles: [], mayPostcopy: false, resolve: String };
-  return promised((done) => runDialogue({ execute }, planHandover({ ...usual, ...facts }), done));
+  return toPromise((done) => runDialogue({ execute }, planHandover({ ...usual, ...facts }), done));
 }
 
 test('the handover flushes every disk file that QEMU never flushes, except copied and temporary files', async () => {
@@ -77,7 +77,7 @@ async function released(t: TestContext) {
   ]);
   t.after(() => child.kill('SIGKILL'));
   const echo = () =>
-    new Promise((heard) => child.stdin.write('x', () => child.stdout.once('data', heard)));
+    new Promise((resolve) => child.stdin.write('x', () => child.stdout.once('data', resolve)));
   await echo();
   const { pid = 0 } = child;
   const id = { pid, startTicks: readStartTicks(pid) ?? 0 };
@@ -85,8 +85,8 @@ async function released(t: TestContext) {
     new RegExp(`^${field}:\\s+(\\S+)`, 'm').exec(
       readFileSync(`/proc/${pid}/task/${thread}/status`, 'utf8'),
     )?.[1];
-  await promised<void>((done) => freeze(id, done));
-  await promised<void>((done) => processStorage(id).runCephClient(done));
+  await toPromise<void>((done) => freeze(id, done));
+  await toPromise<void>((done) => processStorage(id).runCephClient(done));
   await echo();
   assert.equal(status('State', String(pid)), 'T');
   assert.ok(allThreadsStopped(id));
@@ -119,7 +119,7 @@ test(
     await thawed.echo();
     assert.equal(allThreadsStopped(thawed.id), false);
     const killed = await released(t);
-    await promised<void>((done) => kill(killed.id, done));
+    await toPromise<void>((done) => kill(killed.id, done));
     await killed.ended();
   },
 );
@@ -141,6 +141,6 @@ test("the wait for Ceph to drop an exited client does not depend on the clock's 
   });
   handover.ended();
   nowUs += 8e6;
-  await promised<void>((done) => handover.prepare({}, done));
+  await toPromise<void>((done) => handover.prepare({}, done));
   assert.equal(handover.steps.slowForUs, 30e6);
 });

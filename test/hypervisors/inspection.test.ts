@@ -12,7 +12,7 @@ import { snapshotOf } from '../../src/hypervisors/vmm/qmp-snapshot.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import { applySettings } from '../../src/protocols/vmm/settings.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 test('one inspection of QEMU sends each distinct query once, and the next inspection sends it again', async () => {
   let asked = 0;
@@ -24,22 +24,25 @@ test('one inspection of QEMU sends each distinct query once, and the next inspec
 });
 
 test("an image's fingerprint hashes its size and the same sampled ranges as in earlier releases", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-samples-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-samples-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   for (const sizeBytes of [0, 1, 65_537, 5_000_001]) {
     const bytes = randomBytes(sizeBytes);
-    writeFileSync(join(folder, 'image'), bytes);
+    writeFileSync(join(directory, 'image'), bytes);
     const hash = createHash('sha256').update(String(sizeBytes));
     for (let at = 0; at < sizeBytes; at += Math.max(65_536, Math.ceil(sizeBytes / 64)))
       hash.update(bytes.subarray(at, at + 65_536));
-    assert.equal(await fingerprintOfImage(join(folder, 'image')), hash.digest('hex'));
+    assert.equal(await fingerprintOfImage(join(directory, 'image')), hash.digest('hex'));
   }
 });
 
 test('a kernel that was hashed in advance is not read again, even if an earlier boot file is missing', async () => {
   const kernel = '/bin/bash';
   const readBytes = (): number => Number(/\d+/.exec(readFileSync('/proc/self/io', 'utf8')));
-  await hashBootFiles({ args: ['-initrd', '/no/such/file', '-kernel', kernel], folder: '/' });
+  await hashBootFiles({
+    args: ['-initrd', '/no/such/file', '-kernel', kernel],
+    workingDirectory: '/',
+  });
   const before = readBytes();
   assert.match((await readContent(kernel, false))?.digest ?? '', /^\w{64}$/);
   assert.ok(readBytes() - before < statSync(kernel).size / 2);
@@ -60,7 +63,7 @@ test("only the migration capabilities and parameters that differ from QEMU's cur
   const capabilities = { events: false, xbzrle: true };
   const parameters = { 'downtime-limit': 300, 'max-cpu-throttle': 99 };
   const dialogue = applySettings({ capabilities, parameters });
-  await promised<void>((done) => runDialogue({ execute }, dialogue, done));
+  await toPromise<void>((done) => runDialogue({ execute }, dialogue, done));
   assert.deepEqual(sent, [
     { capabilities: [{ capability: 'events', state: false }] },
     { 'downtime-limit': 300 },

@@ -39,8 +39,8 @@ function script<T>(path: string): T {
 }
 
 describe('the Linux guest', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-linux-'));
-  const memory = join(folder, 'memory');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-linux-'));
+  const memory = join(directory, 'memory');
   let running: RunningQemu | null = null;
 
   before(async () => {
@@ -53,16 +53,16 @@ describe('the Linux guest', () => {
       ...['-no-reboot', '-serial', 'file:@RUN@/serial', '-kernel', kernel, '-initrd', initrd],
       ...['-append', `console=ttyS0 panic=-1 quiet ${workload}`],
     ];
-    running = await launchQemu(script<QemuBinary>('scripts/qemu.mjs'), args, folder);
-    await until(() => existsSync(join(folder, 'serial')), 'QEMU creates its serial port');
+    running = await launchQemu(script<QemuBinary>('scripts/qemu.mjs'), args, directory);
+    await until(() => existsSync(join(directory, 'serial')), 'QEMU creates its serial port');
   });
 
   after(async () => {
     if (running !== null) await kill(running.process);
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
-  const lines = () => readFileSync(join(folder, 'serial'), 'latin1').split('\n').slice(0, -1);
+  const lines = () => readFileSync(join(directory, 'serial'), 'latin1').split('\n').slice(0, -1);
   const numbers = (pattern: RegExp, radix: number) =>
     lines().flatMap((line) => {
       const text = pattern.exec(line)?.[1];

@@ -6,7 +6,7 @@ import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory-guest.ts';
-import { allThreadsStopped, freeze, isAlive } from '../../src/hypervisors/process-fence.ts';
+import { allThreadsStopped, freeze, isAlive } from '../../src/hypervisors/process-control.ts';
 import type { Guest, OutgoingMigration, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ownTurn } from '../../src/hypervisors/own-turn.ts';
+import { awaitOwnLoopTurn } from '../../src/hypervisors/own-turn.ts';
 
 test('tasks that become ready together run in order, each in its own event loop iteration', async () => {
   const seen: string[] = [];
   let turns = 0;
   const work = async (name: string): Promise<void> => {
-    await ownTurn();
+    await awaitOwnLoopTurn();
     seen.push(`${name} in turn ${turns}`);
   };
   const count = (): void => {

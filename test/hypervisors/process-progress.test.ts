@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { identifyProcess } from '../../src/hypervisors/process-fence.ts';
+import { identifyProcess } from '../../src/hypervisors/process-control.ts';
 import { watchProgress } from '../../src/hypervisors/process-progress.ts';
 import { trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
@@ -11,13 +11,13 @@ import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { SlowProcess } from '../../src/ports/vmm/progress.ts';
 import { until } from '../util/until.ts';
 
-const LOOK_MS = 5_000;
+const POLL_INTERVAL_MS = 5_000;
 
 /** Says when and why the watch gives up on a process that has done this work after each second. */
 function verdict(t: TestContext, work: (seconds: number) => readonly [number, number]): string {
-  let [seconds, reports, said] = [0, 0, ''];
+  let [seconds, reports, reason] = [0, 0, ''];
   const onOverdue = (why: string): void => {
-    said = `${why} after ${seconds} s and ${reports} reports`;
+    reason = `${why} after ${seconds} s and ${reports} reports`;
   };
   const watch = {
     pid: () => 1,
@@ -25,11 +25,11 @@ function verdict(t: TestContext, work: (seconds: number) => readonly [number, nu
     limit: { stallMs: 20_000, onOverdue },
   };
   watchProgress(watch, () => ({ cpuTicks: work(seconds)[0], residentPages: work(seconds)[1] }));
-  while (said === '' && seconds < 7_200) {
-    seconds += LOOK_MS / 1000;
-    t.mock.timers.tick(LOOK_MS);
+  while (reason === '' && seconds < 7_200) {
+    seconds += POLL_INTERVAL_MS / 1000;
+    t.mock.timers.tick(POLL_INTERVAL_MS);
   }
-  return said;
+  return reason;
 }
 
 test('the wait for a process continues while it uses CPU or its memory size changes, for at most an hour', (t) => {
@@ -61,32 +61,32 @@ test('the wait for a process continues while it uses CPU or its memory size chan
 /** Starts a QEMU that takes 8 MiB at each SIGUSR1, and never answers. */
 async function slowQemu(t: TestContext) {
   t.mock.timers.enable({ apis: ['setInterval'] });
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-slow-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-slow-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
   const program = `const kept = [];
     process.on('SIGUSR1', () => console.log(kept.push(Buffer.alloc(2 ** 23, 1))));
     setTimeout(() => {}, 60_000);
     console.log(String(process.pid));`;
   const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
   const reports: SlowProcess[] = [];
-  const launching = launchQemu(qemu, [], folder, '', [], (report) => reports.push(report));
-  const lines = (): string[] => textOf(join(folder, 'log')).split('\n').slice(0, -1);
+  const launching = launchQemu(qemu, [], directory, '', [], (report) => reports.push(report));
+  const lines = (): string[] => textOf(join(directory, 'log')).split('\n').slice(0, -1);
   await until(() => lines().length > 0, 'it runs');
   const pid = Number(lines()[0]);
   const advance = async (): Promise<void> => {
     const before = lines().length;
     process.kill(pid, 'SIGUSR1');
     await until(() => lines().length > before, 'it has grown');
-    t.mock.timers.tick(LOOK_MS);
+    t.mock.timers.tick(POLL_INTERVAL_MS);
   };
   return { launching, pid, reports, advance };
 }
 
 test('a starting QEMU gets more than 20 s while its memory grows, and is killed before its hang is reported', async (t) => {
   const { launching, pid, reports, advance } = await slowQemu(t);
-  for (let look = 0; look < 6; look++) await advance();
+  for (let attempt = 0; attempt < 6; attempt++) await advance();
   assert.equal(reports.length, 6);
-  t.mock.timers.tick(4 * LOOK_MS);
+  t.mock.timers.tick(4 * POLL_INTERVAL_MS);
   await assert.rejects(launching, { message: /no progress for 20 s/, hint: /was waiting/ });
   assert.equal(identifyProcess(pid), null);
 });

@@ -7,20 +7,20 @@ import { after, test } from 'node:test';
 import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
 import { readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
-import { folderOf } from '../../src/hypervisors/vmm/find-process.ts';
+import { workingDirectoryOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { RemarkList } from '../../src/protocols/migration/remarks.ts';
+import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-arguments-'));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-arguments-'));
 const started: RunningQemu[] = [];
 after(async () => {
   await Promise.all(started.map((one) => kill(one.process)));
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 const qemu = JSON.parse(
@@ -33,14 +33,14 @@ const MACHINE = [
 ];
 
 function image(name: string): string {
-  const path = join(folder, name);
+  const path = join(directory, name);
   writeFileSync(path, '');
   truncateSync(path, 2 ** 20);
   return path;
 }
 
 async function start(name: string, argv: readonly string[]): Promise<[RunningQemu, Qmp]> {
-  const running = await launchQemu(qemu, argv, join(folder, name), folder);
+  const running = await launchQemu(qemu, argv, join(directory, name), directory);
   started.push(running);
   return [running, await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} })];
 }
@@ -54,7 +54,7 @@ async function destinationOf(
   [running, qmp]: readonly [RunningQemu, Qmp],
   argv: readonly string[],
 ): Promise<{ readonly difference: string | null; readonly text: string }> {
-  const place = folderOf(running.process.pid);
+  const place = workingDirectoryOf(running.process.pid);
   const vm = await readDefinition(qmp, place);
   const { pid } = running.process;
   const networks = await readNetworks(qmp);
@@ -62,13 +62,13 @@ async function destinationOf(
     qmp,
     vm,
     args: argv,
-    folder: place,
+    workingDirectory: place,
     networks,
     pid,
-    remarks: new RemarkList(),
+    warnings: new WarningCollector(),
   });
   const [destination, itsQmp] = await start(name, [...args, '-incoming', 'defer']);
-  const found = await readDefinition(itsQmp, folderOf(destination.process.pid));
+  const found = await readDefinition(itsQmp, workingDirectoryOf(destination.process.pid));
   itsQmp.close();
   return { difference: differenceBetween(vm, found), text: args.join(' ') };
 }
@@ -87,7 +87,7 @@ test('a destination QEMU reflects the hot-plugs, ejects and disk snapshots made 
   const vm = await start('source', argv);
   const [, qmp] = vm;
   const snapshot = { format: 'qcow2', mode: 'absolute-paths' };
-  const overlay = (name: string): string => join(folder, name);
+  const overlay = (name: string): string => join(directory, name);
   await qmp.ask('blockdev-snapshot-sync', {
     ...snapshot,
     device: 'd0',
@@ -100,7 +100,7 @@ test('a destination QEMU reflects the hot-plugs, ejects and disk snapshots made 
     'snapshot-node-name': 'n1',
   });
   await qmp.ask('eject', { device: 'ide2-cd0', force: true });
-  rmSync(join(folder, 'install.iso'));
+  rmSync(join(directory, 'install.iso'));
   await qmp.ask('blockdev-add', {
     driver: 'raw',
     'node-name': 'h0',
@@ -127,7 +127,7 @@ test('a destination QEMU reflects the hot-plugs, ejects and disk snapshots made 
   const { difference, text } = await destinationOf('destination', vm, argv);
   assert.equal(difference, null);
   assert.match(text, /-machine type=pc-q35-\d/);
-  assert.match(text, new RegExp(`file=${join(folder, 'relative.raw')}`));
+  assert.match(text, new RegExp(`file=${join(directory, 'relative.raw')}`));
   qmp.close();
 });
 

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { kill } from '../../src/hypervisors/process-fence.ts';
+import { kill } from '../../src/hypervisors/process-control.ts';
 import {
   asGuestCpu,
   type GuestCpu,
@@ -15,29 +15,29 @@ import {
   refuseLesserCpu,
   refuseOtherCpu,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
-import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
+import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import type { Dialogue } from '../../src/protocols/vmm/dialogue.ts';
 import { applySettings, readSettings } from '../../src/protocols/vmm/settings.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-cpu-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-cpu-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 const MACHINE = ['-accel', 'tcg,tb-size=16', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
 const INCOMPATIBLE = 'ERR_DWCP_INCOMPATIBLE';
 
 async function withQemu<T>(args: readonly string[], work: (qmp: Qmp) => Promise<T>): Promise<T> {
-  const { process, qmpPath } = await launchQemu(testQemu(), [...MACHINE, ...args], folder);
+  const { process, qmpPath } = await launchQemu(testQemu(), [...MACHINE, ...args], directory);
   const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
   try {
     return await work(qmp);
   } finally {
     qmp.close();
-    await promised<void>((done) => kill(process, done));
+    await toPromise<void>((done) => kill(process, done));
   }
 }
 
@@ -97,19 +97,22 @@ test("a destination with fewer physical address bits is refused, and one with mo
 });
 
 test('the CPU, RAM blocks and settings default to empty when a source of an earlier release omits them', () => {
-  const { cpu, ramBlocks, settings } = readDestinationTerms({ args: [] });
+  const { cpu, ramBlocks, settings } = readDestinationParameters({ args: [] });
   assert.deepEqual([cpu, ramBlocks, settings], [null, {}, null]);
 });
 
 test("the host's CPU features are reported as unknown if QEMU is missing or fails to start", async () => {
-  assert.deepEqual(await hostCpuFeatures({ binary: join(folder, 'none'), args: [], env: {} }), {});
+  assert.deepEqual(
+    await hostCpuFeatures({ binary: join(directory, 'none'), args: [], env: {} }),
+    {},
+  );
   assert.deepEqual(await hostCpuFeatures({ ...testQemu(), args: ['-no-such'] }), {});
 });
 
 test('a setting that this QEMU refuses does not keep the others from being restored', () =>
   withQemu([], async (qmp) => {
     const run = <T>(dialogue: Dialogue<T>) =>
-      promised<T>((done) => runDialogue(qmp, dialogue, done));
+      toPromise<T>((done) => runDialogue(qmp, dialogue, done));
     const found = await run(readSettings());
     await run(applySettings({ capabilities: { 'x-ignore-shared': true }, parameters: {} }));
     // Preemption needs post-copy, which is off.

@@ -6,17 +6,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { readStartTicks } from '../../src/hypervisors/process-control.ts';
 import { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
 import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 test('the exit of a QEMU is reported once, even if its QMP socket closes before the process ends', async () => {
-  const qmpPath = join(folder, 'qmp');
+  const qmpPath = join(directory, 'qmp');
   const connections: Socket[] = [];
   const server = createServer((socket) => {
     connections.push(socket);
@@ -36,7 +36,7 @@ test('the exit of a QEMU is reported once, even if its QMP socket closes before 
   const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
-    runDirectory: folder,
+    runDirectory: directory,
     qmp,
   });
   guest.onExit((error) => exits.push(error?.code));
@@ -59,11 +59,11 @@ test('the exit of a QEMU without a QMP connection is detected at the next poll o
   const child = spawn('sleep', ['60'], { stdio: 'ignore' });
   const pid = child.pid ?? assert.fail('no process');
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
-  const qmpPath = join(folder, 'nobody');
+  const qmpPath = join(directory, 'nobody');
   const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
-    runDirectory: folder,
+    runDirectory: directory,
     qmp: null,
   });
   const exits: (string | undefined)[] = [];
@@ -78,22 +78,22 @@ test('the exit of a QEMU without a QMP connection is detected at the next poll o
 });
 
 test('completing the arrival of a paused VM fails if its destination QEMU has died', async () => {
-  const qmpPath = join(folder, 'dead');
+  const qmpPath = join(directory, 'dead');
   const guest = new RealQemuGuest({
     // No process has this start time.
     reference: { kind: 'qemu', name: 'g', pid: process.pid, startTicks: -1, socketPath: qmpPath },
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
-    runDirectory: mkdtempSync(join(folder, 'run-')),
+    runDirectory: mkdtempSync(join(directory, 'run-')),
     qmp: null,
   });
   await assert.rejects(
-    promised((done) => guest.arrivePaused(done)),
+    toPromise((done) => guest.arrivePaused(done)),
     { code: 'ERR_DWCP_GUEST_FAILED', message: /is gone/ },
   );
 });
 
 test('resuming a VM retries until QEMU accepts the QMP connection, and gives up once the VM is detached', async () => {
-  const said: string[] = [];
+  const reports: string[] = [];
   let refused = 0;
   const server = createServer((socket) => {
     if (refused < 2) {
@@ -103,31 +103,31 @@ test('resuming a VM retries until QEMU accepts the QMP connection, and gives up 
     socket.write('{"QMP":{"version":{},"capabilities":[]}}\n');
     socket.on('data', (line) => {
       const { id, execute } = JSON.parse(String(line)) as { id: number; execute: string };
-      said.push(execute);
+      reports.push(execute);
       const status = execute === 'query-status' ? 'paused' : 'none';
       socket.write(`${JSON.stringify({ return: { status }, id })}\n`);
     });
   });
-  const qmpPath = join(folder, 'silent');
+  const qmpPath = join(directory, 'silent');
   await new Promise<void>((resolve) => server.listen(qmpPath, resolve));
   const child = spawn('sleep', ['60'], { stdio: 'ignore' });
   const pid = child.pid ?? assert.fail('no process');
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
-  const parts = {
+  const dependencies = {
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath } as const,
     record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
-    runDirectory: mkdtempSync(join(folder, 'run-')),
+    runDirectory: mkdtempSync(join(directory, 'run-')),
     qmp: null,
   };
-  const guest = new RealQemuGuest(parts);
-  await promised<void>((done) => guest.unfence(done));
-  assert.equal(said.at(-1), 'cont');
+  const guest = new RealQemuGuest(dependencies);
+  await toPromise<void>((done) => guest.unfence(done));
+  assert.equal(reports.at(-1), 'cont');
   guest.detach();
   refused = 0;
-  const released = new RealQemuGuest(parts);
-  const unfenced = promised<void>((done) => released.unfence(done));
+  const released = new RealQemuGuest(dependencies);
+  const unfreezeResult = toPromise<void>((done) => released.unfence(done));
   released.detach();
-  await assert.rejects(unfenced);
+  await assert.rejects(unfreezeResult);
   child.kill('SIGKILL');
   server.close();
 });

@@ -8,7 +8,10 @@ import { type TestContext, test } from 'node:test';
 import { configOptions, withConfigFiles } from '../../src/hypervisors/qemu/config-files.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
 import { asConfinement, UNCONFINED } from '../../src/hypervisors/qemu/confinement/confinement.ts';
-import { continued, createdFiles } from '../../src/hypervisors/qemu/host-files/created-files.ts';
+import {
+  createdFiles,
+  withAppendingOutputs,
+} from '../../src/hypervisors/qemu/host-files/created-files.ts';
 import {
   checkDirectory,
   provideDirectory,
@@ -16,10 +19,10 @@ import {
 import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
 import { canBeTried, trialArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
 import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
-import { dropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
+import { privilegeDropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
 import { killAll } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { type Named, withNames } from '../../src/hypervisors/vmm/host/account.ts';
+import { type NamedId, withNames } from '../../src/hypervisors/vmm/host/account.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { testQemu } from '../disks/images.ts';
 
@@ -28,9 +31,9 @@ const NOBODY = await withNames({ uid: 65_534, gid: 65_534, groups: [] });
 const skip = process.getuid?.() === 0 ? false : 'changing the user needs root';
 
 function scratch(t: TestContext): string {
-  const folder = fs.mkdtempSync(join(tmpdir(), 'dwcp-needs-'));
-  t.after(() => fs.rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-needs-'));
+  t.after(() => fs.rmSync(directory, { recursive: true, force: true }));
+  return directory;
 }
 
 async function startOnce(t: TestContext, args: readonly string[]): Promise<void> {
@@ -43,31 +46,34 @@ async function startOnce(t: TestContext, args: readonly string[]): Promise<void>
 const LOGS = ['serial', 'shared', 'debug', 'file', 'copy', 'capture'];
 
 /** Arguments that write each of `LOGS` in the folder, which already has them. */
-function withLogs(folder: string): readonly string[] {
-  for (const name of LOGS) fs.writeFileSync(join(folder, name), 'earlier');
+function withLogs(directory: string): readonly string[] {
+  for (const name of LOGS) fs.writeFileSync(join(directory, name), 'earlier');
   return [
-    ...['-serial', `file:${folder}/serial`, '-serial', `mon:file:${folder}/shared`],
-    ...['-debugcon', `file:${folder}/debug`, '-chardev', `file,id=f,path=${folder}/file`],
-    ...['-chardev', `null,id=n,logfile=${folder}/copy`, '-netdev', 'hubport,id=h,hubid=0'],
-    ...['-object', `{"qom-type":"filter-dump","id":"d","netdev":"h","file":"${folder}/capture"}`],
-    ...['-parallel', `unix:${folder}/waits,server=on`],
+    ...['-serial', `file:${directory}/serial`, '-serial', `mon:file:${directory}/shared`],
+    ...['-debugcon', `file:${directory}/debug`, '-chardev', `file,id=f,path=${directory}/file`],
+    ...['-chardev', `null,id=n,logfile=${directory}/copy`, '-netdev', 'hubport,id=h,hubid=0'],
+    ...[
+      '-object',
+      `{"qom-type":"filter-dump","id":"d","netdev":"h","file":"${directory}/capture"}`,
+    ],
+    ...['-parallel', `unix:${directory}/waits,server=on`],
   ];
 }
 
 test('a destination QEMU does not truncate existing log files or wait for a client on a server socket', async (t) => {
-  const folder = scratch(t);
-  const args = withLogs(folder);
+  const directory = scratch(t);
+  const args = withLogs(directory);
   assert.deepEqual(
     createdFiles(args),
-    [...LOGS, 'waits'].map((name) => join(folder, name)),
+    [...LOGS, 'waits'].map((name) => join(directory, name)),
   );
-  await startOnce(t, continued(args, folder));
-  for (const name of LOGS) assert.match(fs.readFileSync(join(folder, name), 'utf8'), /^earlier/);
-  assert.ok(fs.statSync(join(folder, 'capture.1')).size > 0);
+  await startOnce(t, withAppendingOutputs(args, directory));
+  for (const name of LOGS) assert.match(fs.readFileSync(join(directory, name), 'utf8'), /^earlier/);
+  assert.ok(fs.statSync(join(directory, 'capture.1')).size > 0);
 });
 
 test('the QEMU of a dry run changes no file, replaces no socket and connects to no server', async (t) => {
-  const folder = scratch(t);
+  const directory = scratch(t);
   let clients = 0;
   const [local, remote] = [createServer(), createServer()];
   for (const server of [local, remote]) {
@@ -75,33 +81,36 @@ test('the QEMU of a dry run changes no file, replaces no socket and connects to 
     t.after(() => server.close());
   }
   await Promise.all([
-    once(local.listen(join(folder, 'server')), 'listening'),
+    once(local.listen(join(directory, 'server')), 'listening'),
     once(remote.listen(0, '127.0.0.1'), 'listening'),
   ]);
   const { port } = remote.address() as AddressInfo;
   const args = [
-    ...withLogs(folder),
-    ...['-chardev', `socket,id=takes,path=${folder}/server,server=on,wait=off`],
-    ...['-chardev', `socket,id=calls,path=${folder}/server`, '-serial', `tcp:127.0.0.1:${port}`],
-    ...['-chardev', `pty,id=p,path=${folder}/link`, '-vnc', `unix:${folder}/vnc`],
-    ...['-audiodev', `wav,id=a,path=${folder}/sound`, '-device', 'AC97,audiodev=a'],
+    ...withLogs(directory),
+    ...['-chardev', `socket,id=takes,path=${directory}/server,server=on,wait=off`],
+    ...['-chardev', `socket,id=calls,path=${directory}/server`, '-serial', `tcp:127.0.0.1:${port}`],
+    ...['-chardev', `pty,id=p,path=${directory}/link`, '-vnc', `unix:${directory}/vnc`],
+    ...['-audiodev', `wav,id=a,path=${directory}/sound`, '-device', 'AC97,audiodev=a'],
     ...['-netdev', `socket,id=s,connect=127.0.0.1:${port}`],
-    ...['-netdev', `{"type":"stream","id":"t","addr":{"type":"unix","path":"${folder}/server"}}`],
-    ...['-object', `memory-backend-file,id=m,size=1M,share=on,mem-path=${folder}/memory`],
+    ...[
+      '-netdev',
+      `{"type":"stream","id":"t","addr":{"type":"unix","path":"${directory}/server"}}`,
+    ],
+    ...['-object', `memory-backend-file,id=m,size=1M,share=on,mem-path=${directory}/memory`],
   ];
-  const look = () =>
-    fs.readdirSync(folder).map((name) => {
-      const { ino, size, ctimeMs } = fs.lstatSync(join(folder, name));
+  const inspect = () =>
+    fs.readdirSync(directory).map((name) => {
+      const { ino, size, ctimeMs } = fs.lstatSync(join(directory, name));
       return { name, ino, size, ctimeMs };
     });
-  const before = look();
-  await startOnce(t, trialArguments('vm', args, folder));
-  assert.deepEqual([look(), clients], [before, 0]);
+  const before = inspect();
+  await startOnce(t, trialArguments('vm', args, directory));
+  assert.deepEqual([inspect(), clients], [before, 0]);
 
   const tried =
     (...more: string[]) =>
     () =>
-      trialArguments('vm', more, folder);
+      trialArguments('vm', more, directory);
   assert.throws(tried('-serial', `telnet::${port},server=on`), /port \d+, which is in use/);
   assert.throws(tried('-nic', `user,hostfwd=tcp:127.0.0.1:${port}-:22`), /in use/);
   assert.throws(tried('-serial', 'unix:absent'), /needs absent, which this host lacks/);
@@ -114,7 +123,7 @@ test("a VM's user and groups are accepted only if their names and ids match this
 }, async () => {
   const admit = (changes: object, allowed = {}) =>
     admitAccount('vm', { ...UNCONFINED, account: { ...NOBODY, ...changes } }, allowed);
-  const user = (id: number, name: string | null): { user: Named } => ({ user: { id, name } });
+  const user = (id: number, name: string | null): { user: NamedId } => ({ user: { id, name } });
   assert.deepEqual(await admit({}), NOBODY);
   await assert.rejects(admit(user(54_321, 'dwcp-absent')), { hint: /useradd .*54321 dwcp-absent/ });
   await assert.rejects(admit(user(54_321, 'nobody')), /has the number 65534/);
@@ -133,13 +142,13 @@ test("a VM's user and groups are accepted only if their names and ids match this
 
 test('privileges are dropped with -runas and -chroot, or with -run-with, whichever the QEMU supports', () => {
   const confinement = { ...UNCONFINED, account: NOBODY, root: '/a,b' };
-  assert.deepEqual(dropArguments(confinement, '\n-chroot dir\n-runas user'), [
+  assert.deepEqual(privilegeDropArguments(confinement, '\n-chroot dir\n-runas user'), [
     '-runas',
     '65534:65534',
     '-chroot',
     '/a,b',
   ]);
-  assert.deepEqual(dropArguments(confinement, '\n-run-with [chroot=dir]'), [
+  assert.deepEqual(privilegeDropArguments(confinement, '\n-run-with [chroot=dir]'), [
     '-run-with',
     'user=65534:65534',
     '-run-with',
@@ -150,13 +159,13 @@ test('privileges are dropped with -runas and -chroot, or with -run-with, whichev
 test("directories for a VM are created only under allowed paths, and belong to the VM's user or to root", {
   skip,
 }, (t) => {
-  const folder = scratch(t);
-  const top = join(folder, 'top');
+  const directory = scratch(t);
+  const top = join(directory, 'top');
   fs.mkdirSync(top);
-  fs.symlinkSync(folder, join(top, 'link'));
+  fs.symlinkSync(directory, join(top, 'link'));
   const check = (path: string) => () => checkDirectory('vm', path, { directories: [top] });
   for (const path of ['top2/x', 'top/../x', 'top/link/x', 'top/systemd/x', 'top/cron.d']) {
-    assert.throws(check(`${folder}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
+    assert.throws(check(`${directory}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
   }
   const [outer, inner] = [join(top, 'outer'), join(top, 'outer/inner')];
   check(inner)();
@@ -193,21 +202,21 @@ test("a monitor that connects to another program's socket is not listed among th
 });
 
 test('a -readconfig file is converted to options that QEMU accepts, or refused with the file or line named', async (t) => {
-  const folder = scratch(t);
+  const directory = scratch(t);
   const lines = [
     ...['# a comment', '[memory]', '  size = "32"', '[smp-opts]', '  cpus = "2"', ''],
     ...['[object "r"]', '  qom-type = "rng-builtin"', '[name]', '  guest = "a,b"'],
     ...['[device]', '  driver = "virtio-rng-pci"', '  rng = "r"'],
   ];
-  fs.writeFileSync(join(folder, 'vm.cfg'), lines.join('\n'));
-  const args = withConfigFiles(['--readconfig', 'vm.cfg', '-usb'], folder);
+  fs.writeFileSync(join(directory, 'vm.cfg'), lines.join('\n'));
+  const args = withConfigFiles(['--readconfig', 'vm.cfg', '-usb'], directory);
   assert.deepEqual(args, [
     ...['-m', 'size=32', '-smp', 'cpus=2', '-object', 'id=r,qom-type=rng-builtin'],
     ...['-name', 'guest=a,,b', '-device', 'driver=virtio-rng-pci,rng=r', '-usb'],
   ]);
   await startOnce(t, args);
-  assert.throws(() => withConfigFiles(['-readconfig', 'gone'], folder), /-readconfig .*ENOENT/);
-  assert.throws(() => withConfigFiles(['-readconfig', '.'], folder), /not a regular file/);
+  assert.throws(() => withConfigFiles(['-readconfig', 'gone'], directory), /-readconfig .*ENOENT/);
+  assert.throws(() => withConfigFiles(['-readconfig', '.'], directory), /not a regular file/);
   for (const text of ['secret', '[plugin]', 'key = "secret"']) {
     assert.throws(() => configOptions(text, 'f'), /: dwcp cannot express line 1 as a [\w -]+$/);
   }

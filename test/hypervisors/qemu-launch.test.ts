@@ -7,8 +7,8 @@ import { after, test } from 'node:test';
 import { rootOfGroups } from '../../src/hypervisors/control-group.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 const AHEAD = ['-object', 'memory-backend-memfd,id=ram0,size=64M,share=on,prealloc=on'];
 
@@ -26,7 +26,7 @@ test('a QEMU that preallocates RAM is in its own cgroup before it starts executi
 }, async () => {
   // The fake QEMU prints its cgroup and exits, and the launch error quotes that output.
   const qemu = { binary: 'sh', args: ['-c', 'exec grep ^0:: /proc/self/cgroup'], env: {} };
-  const launching = launchQemu(qemu, AHEAD, folder);
+  const launching = launchQemu(qemu, AHEAD, directory);
   // Block this process, so that it cannot move the child to its cgroup yet. A child that failed to
   // wait would print this process's cgroup.
   execFileSync(process.execPath, ['--eval', '']);
@@ -37,9 +37,9 @@ test('a QEMU that preallocates RAM is in its own cgroup before it starts executi
 });
 
 test('a missing QEMU binary gives ERR_DWCP_QEMU_MISSING, with or without RAM preallocation', async () => {
-  const qemu = { binary: join(folder, 'no-qemu'), args: [], env: {} };
+  const qemu = { binary: join(directory, 'no-qemu'), args: [], env: {} };
   for (const args of [[], AHEAD]) {
-    await assert.rejects(launchQemu(qemu, args, folder), { code: 'ERR_DWCP_QEMU_MISSING' });
+    await assert.rejects(launchQemu(qemu, args, directory), { code: 'ERR_DWCP_QEMU_MISSING' });
   }
 });
 
@@ -59,6 +59,6 @@ test('launching QEMU does not return when its socket listens, but only when its 
       }, 200));
     });`;
   const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
-  const { qmpPath } = await launchQemu(qemu, [], join(folder, 'slow'));
+  const { qmpPath } = await launchQemu(qemu, [], join(directory, 'slow'));
   accessSync(`${qmpPath}.started`);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readDestinationTerms } from '../../src/hypervisors/qemu/launch/destination-terms.ts';
+import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { networkOption, readNetworks } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { plainTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
@@ -54,10 +54,10 @@ test("the tap options of a destination QEMU omit the source's scripts, helpers a
   );
   assert.equal(plain('-netdev', 'user,id=n', '-S'), '-netdev user,id=n -S');
   const args = ['-netdev', 'tap,id=n,script=/x/up'];
-  assert.equal(readDestinationTerms({ args, taps: [] }).args[1], `id=n,${none}`);
+  assert.equal(readDestinationParameters({ args, taps: [] }).args[1], `id=n,${none}`);
   // An earlier release does not report what its network script did.
-  assert.throws(() => readDestinationTerms({ args }), { code: 'ERR_DWCP_PROTOCOL' });
-  assert.throws(() => readDestinationTerms({ args, taps: [{ id: 1 }] }), /VM's taps, at 0.id/);
+  assert.throws(() => readDestinationParameters({ args }), { code: 'ERR_DWCP_PROTOCOL' });
+  assert.throws(() => readDestinationParameters({ args, taps: [{ id: 1 }] }), /VM's taps, at 0.id/);
 });
 
 test("monitors on Unix sockets are recreated at the destination, except the agent's own", () => {

@@ -5,13 +5,13 @@ import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { freeze } from '../../src/hypervisors/process-fence.ts';
-import { directObstacle } from '../../src/hypervisors/vmm/direct/obstacle.ts';
+import { freeze } from '../../src/hypervisors/process-control.ts';
+import { findDirectPathObstacle } from '../../src/hypervisors/vmm/direct/obstacle.ts';
 import { findRam } from '../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
@@ -20,9 +20,9 @@ const qemu = JSON.parse(
 ) as QemuBinary;
 
 function scratch(t: TestContext): string {
-  const folder = mkdtempSync('/dev/shm/dwcp-path-');
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  const directory = mkdtempSync('/dev/shm/dwcp-path-');
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 }
 
 /** Starts a VM with one NUMA node per path, each backed by that path. */
@@ -53,7 +53,7 @@ function underKvm(enabled: boolean): Pick<Qmp, 'ask'> {
 
 test('private RAM rules out the direct path, and the reason gives the QEMU option that shares the RAM', async (t) => {
   const { pid, qmp, ram } = await start(t, [join(scratch(t), 'ram')], 'off');
-  const reason = await directObstacle(qmp, pid, ram, false);
+  const reason = await findDirectPathObstacle(qmp, pid, ram, false);
   assert.match(reason ?? '', /"n0" is not in a shared file.*memory-backend-file.*share=on/);
 });
 
@@ -61,7 +61,10 @@ const MEMFD = 'memory-backend-memfd,share=on';
 
 test('a memfd rules out the direct path since QEMU 8.1, which streams it despite x-ignore-shared', async (t) => {
   const { pid, qmp, ram } = await startWith(t, [MEMFD]);
-  assert.match((await directObstacle(qmp, pid, ram, false)) ?? '', /"n0" is a memfd.* since 8\.1/);
+  assert.match(
+    (await findDirectPathObstacle(qmp, pid, ram, false)) ?? '',
+    /"n0" is a memfd.* since 8\.1/,
+  );
   const capabilities = [{ capability: 'x-ignore-shared', state: true }];
   await qmp.ask('migrate-set-capabilities', { capabilities });
   await qmp.ask('migrate', { uri: `file:${join(scratch(t), 'stream')}` });
@@ -77,7 +80,7 @@ test('before QEMU 8.1 a memfd allows the direct path, unless the VM has two that
       if (command === 'query-version') return { qemu: { major: 7, minor: 2 } } as T;
       return command === 'human-monitor-command' ? ('' as T) : qmp.ask<T>(command, args);
     };
-    return directObstacle(qmp, pid, await findRam({ ask }, pid), false);
+    return findDirectPathObstacle(qmp, pid, await findRam({ ask }, pid), false);
   };
   assert.equal(await onOldQemu([`${MEMFD},seal=on,reserve=off`]), null);
   assert.match((await onOldQemu([MEMFD, MEMFD])) ?? '', /cannot tell which .* "n\d"/);
@@ -100,9 +103,9 @@ test('RAM files are found without qom-get, and with it if QEMU reports neither s
 
 test('under KVM the direct path is used only if migrations.directUnderKvm is on', async (t) => {
   const { pid, ram } = await start(t, [join(scratch(t), 'ram')]);
-  const reason = await directObstacle(underKvm(true), pid, ram, false);
+  const reason = await findDirectPathObstacle(underKvm(true), pid, ram, false);
   assert.match(reason ?? '', /migrations\.directUnderKvm is set to false/);
-  assert.equal(await directObstacle(underKvm(true), pid, ram, true), null);
+  assert.equal(await findDirectPathObstacle(underKvm(true), pid, ram, true), null);
 });
 
 test('another process that maps a RAM file rules out the direct path until it exits, and the reason gives its pid', async (t) => {
@@ -110,9 +113,9 @@ test('another process that maps a RAM file rules out the direct path until it ex
   const { pid, qmp, ram } = await start(t, paths);
   const other = await start(t, paths.slice(1));
   const reason = `process ${other.pid} writes to its RAM, bypassing QEMU`;
-  assert.equal(await directObstacle(qmp, pid, ram, false), reason);
+  assert.equal(await findDirectPathObstacle(qmp, pid, ram, false), reason);
   await kill(other.process);
-  assert.equal(await directObstacle(qmp, pid, ram, false), null);
+  assert.equal(await findDirectPathObstacle(qmp, pid, ram, false), null);
 });
 
 test('a VFIO, vhost-vdpa or vhost-scsi device rules out the direct path, and the reason names it', async (t) => {
@@ -128,29 +131,38 @@ test('a VFIO, vhost-vdpa or vhost-scsi device rules out the direct path, and the
     const holder = spawn('unshare', [...own, `${mount} && exec 3>${path} && echo && read _`]);
     t.after(() => holder.kill('SIGKILL'));
     await once(holder.stdout, 'readable');
-    const found = await directObstacle(underKvm(false), holder.pid ?? 0, { files: [] }, false);
+    const found = await findDirectPathObstacle(
+      underKvm(false),
+      holder.pid ?? 0,
+      { files: [] },
+      false,
+    );
     assert.match(found ?? '', name);
   }
 });
 
 test("a QEMU whose writes cannot be tracked cannot use the direct path, and the reason quotes the tracker's error", async (t) => {
   const { process, pid, ram } = await start(t, [join(scratch(t), 'ram')]);
-  await promised<void>((done) => freeze(process, done));
-  const reason = await directObstacle(underKvm(false), pid, ram, false);
+  await toPromise<void>((done) => freeze(process, done));
+  const reason = await findDirectPathObstacle(underKvm(false), pid, ram, false);
   assert.match(reason ?? '', /cannot track the writes of this QEMU: .*the process is frozen/);
 });
 
 test('two unnamed RAM files of the same size are distinguished, and allow the direct path', async (t) => {
-  const folder = scratch(t);
-  const { pid, qmp, ram } = await start(t, [folder, folder]);
-  assert.equal(await directObstacle(qmp, pid, ram, false), null);
+  const directory = scratch(t);
+  const { pid, qmp, ram } = await start(t, [directory, directory]);
+  assert.equal(await findDirectPathObstacle(qmp, pid, ram, false), null);
   assert.ok('files' in ram);
   assert.equal(new Set(ram.files.map(({ inode }) => inode)).size, 2);
 });
 
 test('RAM files whose paths were swapped are still matched to the right NUMA nodes', async (t) => {
-  const folder = scratch(t);
-  const [first, second, aside] = [join(folder, '0'), join(folder, '1'), join(folder, 'aside')];
+  const directory = scratch(t);
+  const [first, second, aside] = [
+    join(directory, '0'),
+    join(directory, '1'),
+    join(directory, 'aside'),
+  ];
   const { pid, qmp } = await start(t, [first, second]);
   const inodes = [first, second].map((path) => statSync(path).ino);
   renameSync(first, aside);

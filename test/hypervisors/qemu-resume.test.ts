@@ -6,11 +6,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRamFile } from '../../sim/hypervisor/direct/ram-file.ts';
 import { SimRegion } from '../../sim/hypervisor/memory.ts';
-import { resumeLeft } from '../../src/actors/migration/guest-operations.ts';
+import { resumeRecoveredGuest } from '../../src/actors/migration/guest-operations.ts';
 import { ArrivingMemory } from '../../src/hypervisors/vmm/direct/arriving.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 const lostLink = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the link to a was lost');
 
@@ -18,10 +18,10 @@ test('a restarted agent reports a resume error only if the VM is still paused af
   const resumed = (...states: string[]): Promise<Guest> => {
     const guest = {
       state: (done: (state: unknown) => void) => done(succeeded(states.shift())),
-      unfence: (done: (woken: unknown) => void) =>
+      unfreeze: (done: (woken: unknown) => void) =>
         done(failed(new DwcpError('ERR_DWCP_STORAGE', 'no space'))),
     };
-    return promised((done) => resumeLeft(guest as never, done));
+    return toPromise((done) => resumeRecoveredGuest(guest as never, done));
   };
   await assert.doesNotReject(resumed('paused', 'running'));
   await assert.rejects(resumed('paused', 'paused'), { code: 'ERR_DWCP_STORAGE' });
@@ -36,6 +36,6 @@ test('page digests lost with their link raise an error only when the comparison 
     { region: new SimRegion(ram) } as never,
     { transferId: 1, link: { receivePages: () => ({ digestTable }) } } as never,
   );
-  const landed = arriving.landedDigests();
-  assert.throws(() => landed(0, 4), lostLink);
+  const receivedDigests = arriving.receivedDigests();
+  assert.throws(() => receivedDigests(0, 4), lostLink);
 });

@@ -11,22 +11,22 @@ import { readBlocks } from '../../src/hypervisors/qemu/runtime/blocks.ts';
 import { withForwards } from '../../src/hypervisors/qemu/runtime/port-forwards.ts';
 import { adoptRunTime, describeRunTime } from '../../src/hypervisors/qemu/runtime/run-time.ts';
 import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
-import { changeSince, readWatched } from '../../src/hypervisors/qemu/runtime/watch.ts';
+import { changeSince, readWatchedState } from '../../src/hypervisors/qemu/runtime/watch.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { RemarkList, warningsOf } from '../../src/protocols/migration/remarks.ts';
-import { promised } from '../../src/util/promised.ts';
+import { WarningCollector, warningsOf } from '../../src/protocols/migration/warnings.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
 ) as QemuBinary;
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-run-time-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-run-time-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 const MACHINE = '-machine pc -accel tcg,tb-size=16 -m 32M -display none -vga none -S';
 const NO_LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 0, iops_rd: 0, iops_wr: 0 };
@@ -42,7 +42,12 @@ const running: Vm[] = [];
 afterEach(() => Promise.all(running.splice(0).map((vm) => vm.end())));
 
 async function launch(args: readonly string[]): Promise<Vm> {
-  const { process, qmpPath } = await launchQemu(qemu, args, mkdtempSync(join(folder, 'q')), folder);
+  const { process, qmpPath } = await launchQemu(
+    qemu,
+    args,
+    mkdtempSync(join(directory, 'q')),
+    directory,
+  );
   const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
   const end = async (): Promise<void> => {
     qmp.close();
@@ -54,35 +59,43 @@ async function launch(args: readonly string[]): Promise<Vm> {
 }
 
 const start = (options: string): Promise<Vm> => launch(`${MACHINE} ${options}`.split(/\s+/));
-const say = ({ qmp }: Vm, line: string): Promise<string> =>
+const runMonitorCommand = ({ qmp }: Vm, line: string): Promise<string> =>
   qmp.ask('human-monitor-command', { 'command-line': line });
 const get = ({ qmp }: Vm, path: string, property: string): Promise<unknown> =>
   qmp.ask('qom-get', { path, property });
 
 function image(name: string): string {
-  const path = join(folder, name);
+  const path = join(directory, name);
   writeFileSync(path, '');
   truncateSync(path, 2 ** 20);
   return path;
 }
 
 async function describe({ qmp, pid, args: typed }: Vm) {
-  const remarks = new RemarkList();
-  const [vm, networks] = await Promise.all([readDefinition(qmp, folder), readNetworks(qmp)]);
-  const args = await destinationArguments({ qmp, vm, args: typed, folder, networks, pid, remarks });
-  const found = await describeRunTime(runningVm(qmp, pid, remarks), { vm, args }, []);
-  return { vm, args, told: JSON.parse(JSON.stringify({ ...found, ...remarks.forLaunch })) };
+  const collector = new WarningCollector();
+  const [vm, networks] = await Promise.all([readDefinition(qmp, directory), readNetworks(qmp)]);
+  const args = await destinationArguments({
+    qmp,
+    vm,
+    args: typed,
+    workingDirectory: directory,
+    networks,
+    pid,
+    warnings: collector,
+  });
+  const found = await describeRunTime(runningVm(qmp, pid, collector), { vm, args }, []);
+  return { vm, args, told: JSON.parse(JSON.stringify({ ...found, ...collector.launchFields })) };
 }
 
 /** Ends the source first, because both would listen on the same sockets. */
-async function moved(source: Vm): Promise<Vm & { readonly warnings: readonly string[] }> {
+async function runMigration(source: Vm): Promise<Vm & { readonly warnings: readonly string[] }> {
   const { vm, args, told } = await describe(source);
   await running.splice(running.indexOf(source), 1)[0]?.end();
   const destination = await launch([...args, '-incoming', 'defer']);
-  assert.equal(differenceBetween(vm, await readDefinition(destination.qmp, folder)), null);
-  const remarks = new RemarkList();
-  await adoptRunTime(destination.qmp, told, remarks);
-  const warnings = [...warningsOf(told, null, 'b'), ...(remarks.forReply?.warnings ?? [])];
+  assert.equal(differenceBetween(vm, await readDefinition(destination.qmp, directory)), null);
+  const collector = new WarningCollector();
+  await adoptRunTime(destination.qmp, told, collector);
+  const warnings = [...warningsOf(told, null, 'b'), ...(collector.replyFields?.warnings ?? [])];
   return { ...destination, warnings };
 }
 
@@ -105,7 +118,7 @@ test('I/O limits, write thresholds and properties set at run time have the same 
   ] as const;
   for (const [path, property, value] of properties)
     await qmp.ask('qom-set', { path, property, value });
-  const there = await moved(source);
+  const there = await runMigration(source);
   const [a, b] = await there.qmp.ask<{ inserted: Record<string, unknown> }[]>('query-block');
   assert.equal(a?.inserted['bps'], 0);
   assert.deepEqual(b?.inserted, { ...b?.inserted, ...limits, write_threshold: 8192 });
@@ -120,32 +133,41 @@ test('objects, chardevs and drives added, changed or removed at run time are the
     -serial null -chardev null,id=port -device pci-serial,chardev=port -chardev null,id=spare`);
   const { qmp } = source;
   const socket = (name: string): object => {
-    const addr = { type: 'unix', data: { path: join(folder, name) } };
+    const addr = { type: 'unix', data: { path: join(directory, name) } };
     return { type: 'socket', data: { addr, server: true, wait: false } };
   };
-  await say(source, 'object_del gone');
-  await say(source, 'object_add filter-buffer,id=early,netdev=n,interval=5,position=head');
-  await say(source, 'object_add filter-buffer,id=late,netdev=n,interval=7,status=off');
-  await say(source, 'chardev-remove spare');
+  await runMonitorCommand(source, 'object_del gone');
+  await runMonitorCommand(
+    source,
+    'object_add filter-buffer,id=early,netdev=n,interval=5,position=head',
+  );
+  await runMonitorCommand(
+    source,
+    'object_add filter-buffer,id=late,netdev=n,interval=7,status=off',
+  );
+  await runMonitorCommand(source, 'chardev-remove spare');
   await qmp.ask('chardev-change', { id: 'serial0', backend: socket('serial') });
   await qmp.ask('chardev-change', { id: 'port', backend: socket('port') });
   await qmp.ask('chardev-add', { id: 'agent', backend: socket('agent') });
-  await say(source, 'device_add virtserialport,chardev=agent,id=channel');
-  await say(source, `drive_add 0 if=none,id=c,format=raw,cache=writethrough,file=${image('c')}`);
-  await say(source, 'device_add virtio-blk,drive=c,id=disk');
-  const look = async (vm: Vm): Promise<string[]> => [
-    ...(await say(vm, 'info chardev'))
+  await runMonitorCommand(source, 'device_add virtserialport,chardev=agent,id=channel');
+  await runMonitorCommand(
+    source,
+    `drive_add 0 if=none,id=c,format=raw,cache=writethrough,file=${image('c')}`,
+  );
+  await runMonitorCommand(source, 'device_add virtio-blk,drive=c,id=disk');
+  const inspect = async (vm: Vm): Promise<string[]> => [
+    ...(await runMonitorCommand(vm, 'info chardev'))
       .split('\n')
       .filter((line) => /^(ser|port|ag|sp)/.test(line))
       .sort(),
-    ...((await say(vm, 'info network')).match(/- \w+:/g) ?? []),
+    ...((await runMonitorCommand(vm, 'info network')).match(/- \w+:/g) ?? []),
     String(await get(vm, 'late', 'status')),
-    /Cache mode: +(\w+)/.exec(await say(vm, 'info block c'))?.[1] ?? '',
+    /Cache mode: +(\w+)/.exec(await runMonitorCommand(vm, 'info block c'))?.[1] ?? '',
   ];
-  const before = await look(source);
+  const before = await inspect(source);
   assert.deepEqual(before.slice(3), ['- early:', '- typed:', '- late:', 'off', 'writethrough']);
-  const there = await moved(source);
-  assert.deepEqual(await look(there), before);
+  const there = await runMigration(source);
+  assert.deepEqual(await inspect(there), before);
   assert.deepEqual(there.warnings, []);
 });
 
@@ -156,23 +178,26 @@ test("a hot-plugged CD drive and NIC do not suppress QEMU's default devices at t
     'netdev_add user,id=n',
     'device_add e1000,netdev=n,id=e',
   ])
-    assert.equal(await say(source, line), '');
-  const watched = await readWatched(source.qmp);
+    assert.equal(await runMonitorCommand(source, line), '');
+  const watched = await readWatchedState(source.qmp);
   const change = () => changeSince(watched, source.qmp, readBlocks(source.qmp));
   assert.equal(await change(), null);
-  await say(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
+  await runMonitorCommand(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
   assert.match((await change()) ?? '', /^port forward .* was added$/);
-  const forward = /HOST_FORWARD\] +\d+( .*)/.exec(await say(source, 'info usernet'))?.[1];
-  const there = await moved(source);
-  assert.ok(forward && (await say(there, 'info usernet')).includes(forward));
+  const forward = /HOST_FORWARD\] +\d+( .*)/.exec(
+    await runMonitorCommand(source, 'info usernet'),
+  )?.[1];
+  const there = await runMigration(source);
+  assert.ok(forward && (await runMonitorCommand(there, 'info usernet')).includes(forward));
 });
 
 test("an unplugged CD drive and a deleted network do not bring back QEMU's default devices at the destination", async () => {
   const source = await start('-device virtio-scsi -device scsi-cd,id=c -netdev user,id=n');
-  for (const line of ['device_del c', 'netdev_del n']) assert.equal(await say(source, line), '');
-  const isFreed = async () => !(await say(source, 'info block')).includes('c:');
+  for (const line of ['device_del c', 'netdev_del n'])
+    assert.equal(await runMonitorCommand(source, line), '');
+  const isFreed = async () => !(await runMonitorCommand(source, 'info block')).includes('c:');
   await until(isFreed, 'the drive is freed');
-  assert.deepEqual((await moved(source)).warnings, []);
+  assert.deepEqual((await runMigration(source)).warnings, []);
 });
 
 test('hostfwd options are rewritten only if the port forwards have changed, in every option syntax', () => {
@@ -197,10 +222,10 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   const source = await start(`-nodefaults -d guest_errors -device virtio-serial
     -blockdev driver=file,filename=${image('d')},node-name=d -device virtio-blk,drive=d`);
   const { qmp } = source;
-  const watched = await readWatched(qmp);
-  await say(source, 'object_add secret,id=key,data=hunter2');
-  await say(source, `chardev-add file,id=log,path=${join(folder, 'log')}`);
-  await say(source, 'netdev_add user,id=idle');
+  const watched = await readWatchedState(qmp);
+  await runMonitorCommand(source, 'object_add secret,id=key,data=hunter2');
+  await runMonitorCommand(source, `chardev-add file,id=log,path=${join(directory, 'log')}`);
+  await runMonitorCommand(source, 'netdev_add user,id=idle');
   await qmp.ask('blockdev-add', { driver: 'file', filename: image('e'), 'node-name': 'e' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'e', name: 'lost' });
   await qmp.ask('block-dirty-bitmap-add', { node: 'd', name: 'kept' });
@@ -220,21 +245,21 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   assert.doesNotMatch(JSON.stringify([told, args]), /hunter2/);
 
   const slot = { name: 'the device in PCI slot 9.0', value: '8086:100e', isVital: true };
-  const wanting = adoptRunTime(qmp, { runTime: [...told.runTime, slot] }, new RemarkList());
+  const wanting = adoptRunTime(qmp, { runTime: [...told.runTime, slot] }, new WarningCollector());
   await assert.rejects(wanting, /slot 9.0 is 8086:100e at the source and missing/);
-  const addr = { type: 'unix', data: { path: join(folder, 'nbd') } };
+  const addr = { type: 'unix', data: { path: join(directory, 'nbd') } };
   await qmp.ask('nbd-server-start', { addr });
   await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'd' });
   await assert.rejects(describe(source), /NBD export "backup"/);
-  await say(source, 'device_add virtserialport,chardev=log,id=port');
+  await runMonitorCommand(source, 'device_add virtserialport,chardev=log,id=port');
   await assert.rejects(describe(source), /chardev log \(file\)/);
-  await say(source, 'object_add cryptodev-backend-builtin,id=unknown');
+  await runMonitorCommand(source, 'object_add cryptodev-backend-builtin,id=unknown');
   await assert.rejects(describe(source), /object unknown \(cryptodev-backend-builtin\)/);
 });
 
 test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {
   const { qmp } = await launch(MACHINE.split(' '));
   const asked = Array.from({ length: 500 }, () => qmp.ask<{ running: boolean }>('query-status'));
-  await promised((done) => qmp.execute('stop', {}, done));
+  await toPromise((done) => qmp.execute('stop', {}, done));
   assert.ok((await Promise.all(asked)).every(({ running }) => running === false));
 });

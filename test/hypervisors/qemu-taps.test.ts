@@ -6,22 +6,26 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import {
   type Attachment,
-  attachmentsIn,
   type BridgePort,
   bareAttachment,
   barePort,
+  parseAttachments,
 } from '../../src/hypervisors/qemu/network/attachment.ts';
 import { vlanChanges } from '../../src/hypervisors/qemu/network/configure.ts';
 import { definedTaps } from '../../src/hypervisors/qemu/network/defined-taps.ts';
-import { interfacesIn } from '../../src/hypervisors/qemu/network/extras.ts';
+import { parseRuleInterfaces } from '../../src/hypervisors/qemu/network/extras.ts';
 import { checkOtherBackends } from '../../src/hypervisors/qemu/network/other-backends.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
-import { remarkOnTaps } from '../../src/hypervisors/qemu/network/source-remarks.ts';
+import { warnAboutTaps } from '../../src/hypervisors/qemu/network/source-warnings.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { textOf } from '../../src/hypervisors/vmm/find-process.ts';
 import { type Link, outputOf, query, vlansOf } from '../../src/hypervisors/vmm/host/iproute.ts';
-import { RemarkList, readRemarks, refusalOf } from '../../src/protocols/migration/remarks.ts';
+import {
+  readWarnings,
+  refusalOf,
+  WarningCollector,
+} from '../../src/protocols/migration/warnings.ts';
 import { until } from '../util/until.ts';
 
 const MAC = '52:54:00:00:00:01';
@@ -114,7 +118,7 @@ test("a VM gets only the interfaces that the destination allows, and never anoth
 });
 
 test("a peer's description of a tap cannot inject arguments into the ip command", () => {
-  assert.deepEqual(attachmentsIn({ attachments: [bridged()] }), [bridged()]);
+  assert.deepEqual(parseAttachments({ attachments: [bridged()] }), [bridged()]);
   for (const bad of [
     bridged({ name: '-force' }),
     bridged({ settings: { backup_port: 1 } }),
@@ -122,7 +126,7 @@ test("a peer's description of a tap cannot inject arguments into the ip command"
     bridged({}, { macvtap: { parent: 'eth0', mode: 'passthru' } }),
     bridged({}, { extras: [{ kind: 'route', value: 'a\nlabel b' }] }),
   ]) {
-    assert.throws(() => attachmentsIn({ attachments: [bad] }), { code: 'ERR_DWCP_PROTOCOL' });
+    assert.throws(() => parseAttachments({ attachments: [bad] }), { code: 'ERR_DWCP_PROTOCOL' });
   }
 });
 
@@ -188,14 +192,14 @@ test('a VM definition with incomplete or invalid tap settings is refused', () =>
 test('interface names are read from the matches and hooks of firewall rules, but not from chain names', () => {
   const rules = `chain web { iifname { "a", "b" } drop; type filter hook ingress devices = { c, d } }
     -A web -i e -m physdev --physdev-out f -j web`;
-  assert.deepEqual(interfacesIn(rules), ['a', 'b', 'c', 'd', 'e', 'f']);
+  assert.deepEqual(parseRuleInterfaces(rules), ['a', 'b', 'c', 'd', 'e', 'f']);
 });
 
 test("a destination of an older release is refused only if it would drop some of the tap's settings", () => {
   const refusal = (attachment: Attachment): string => {
-    const remarks = new RemarkList();
-    remarkOnTaps([attachment], remarks);
-    return refusalOf(remarks.forLaunch, readRemarks(null), 'b')?.message ?? '';
+    const collector = new WarningCollector();
+    warnAboutTaps([attachment], collector);
+    return refusalOf(collector.launchFields, readWarnings(null), 'b')?.message ?? '';
   };
   const isolated = { settings: { isolated: true, learning: true } };
   assert.equal(
@@ -207,9 +211,9 @@ test("a destination of an older release is refused only if it would drop some of
 });
 
 test('a command that hangs is killed with its shared shell, and then run again on its own', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-shell-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const file = join(folder, 'pid');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-shell-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'pid');
   // The first run gives its shell the signal of the time-out, and hangs.
   const script = 'test -e "$0" && exec echo again; echo $$ > "$0"; kill -TERM $PPID; exec sleep 25';
   const output = outputOf(['sh', '-c', script, file]);

@@ -13,7 +13,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { freeze, isAlive } from '../../src/hypervisors/process-fence.ts';
+import { freeze, isAlive } from '../../src/hypervisors/process-control.ts';
 import { checkDisks } from '../../src/hypervisors/qemu/checks/disks.ts';
 import { describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';
@@ -23,21 +23,21 @@ import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ReturnPath } from '../../src/protocols/vmm/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/vmm/settings.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-qemu-'));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-qemu-'));
 const started: RunningQemu[] = [];
 after(async () => {
   await Promise.all(started.map((one) => kill(one.process)));
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 const qemu = JSON.parse(
   execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 }),
 ) as QemuBinary;
-const firmware = join(folder, 'counter.bin');
+const firmware = join(directory, 'counter.bin');
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 
 async function start(name: string, extra: readonly string[]): Promise<RunningQemu> {
@@ -46,10 +46,10 @@ async function start(name: string, extra: readonly string[]): Promise<RunningQem
     ...['-object', 'memory-backend-memfd,id=mem0,size=64M,share=on', '-display', 'none'],
     ...['-bios', firmware, '-serial', 'file:@RUN@/serial', ...extra],
   ];
-  const running = await launchQemu(qemu, args, join(folder, name));
+  const running = await launchQemu(qemu, args, join(directory, name));
   started.push(running);
   // The QMP socket may appear before the serial file does.
-  const serial = join(folder, name, 'serial');
+  const serial = join(directory, name, 'serial');
   await until(() => existsSync(serial), 'QEMU creates its serial port');
   return running;
 }
@@ -63,7 +63,9 @@ function open(running: RunningQemu): Promise<Qmp> {
  * between two of them.
  */
 function ticks(...names: readonly string[]): number[] {
-  const text = names.map((name) => readFileSync(join(folder, name, 'serial'), 'latin1')).join('');
+  const text = names
+    .map((name) => readFileSync(join(directory, name, 'serial'), 'latin1'))
+    .join('');
   const lines = text.split('\n').slice(0, -1);
   return lines.map((line) => Number.parseInt(line.slice(-8), 16));
 }
@@ -79,13 +81,13 @@ async function reaches(qmp: Qmp, wanted: string): Promise<void> {
 }
 
 test('a writable disk is refused unless it is declared shared, and also once its file is renamed or replaced', async () => {
-  const disk = join(folder, 'disk.raw');
+  const disk = join(directory, 'disk.raw');
   writeFileSync(disk, '');
   truncateSync(disk, 1 << 20);
   const drive = `if=none,id=d0,format=raw,file=${disk}`;
   const running = await start('disk', ['-drive', drive, '-device', 'virtio-blk-pci,drive=d0']);
   const qmp = await open(running);
-  const drives = await readDrives(qmp, folder);
+  const drives = await readDrives(qmp, directory);
   const { pid } = running.process;
   assert.throws(() => checkDisks(drives, new Set(), pid), { code: 'ERR_DWCP_LOCAL_DISK' });
   checkDisks(drives, new Set([disk]), pid);
@@ -101,7 +103,7 @@ test('a writable disk is refused unless it is declared shared, and also once its
 });
 
 test("when QEMU rejects its arguments, the launch error quotes QEMU's message", async () => {
-  await assert.rejects(launchQemu(qemu, ['-no-such'], join(folder, 'bad')), /no-such/);
+  await assert.rejects(launchQemu(qemu, ['-no-such'], join(directory, 'bad')), /no-such/);
 });
 
 test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest's counter continues at the destination", async (t) => {
@@ -118,7 +120,7 @@ test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest
     const capabilities = names.map((capability) => ({ capability, state: true }));
     await qmp.ask('migrate-set-capabilities', { capabilities });
   }
-  const incoming = join(folder, 'incoming');
+  const incoming = join(directory, 'incoming');
   await to.ask('migrate-incoming', { uri: `unix:${incoming}` });
   const path = new ReturnPath();
   let loaded = false;
@@ -133,13 +135,13 @@ test("with SHUT(0) withheld, the source QEMU is frozen and killed, and the guest
     for (const socket of [near, far]) socket.on('error', () => {});
   });
   t.after(() => relay.close());
-  const outgoing = join(folder, 'outgoing');
+  const outgoing = join(directory, 'outgoing');
   await new Promise<void>((resolve) => relay.listen(outgoing, resolve));
   await from.ask('migrate', { uri: `unix:${outgoing}` });
   await reaches(to, 'completed');
   await until(() => loaded, 'SHUT(0) is seen');
   assert.notEqual(await status(from), 'completed');
-  await promised<void>((done) => freeze(source.process, done));
+  await toPromise<void>((done) => freeze(source.process, done));
   const before = ticks('source').at(-1) ?? 0;
   await kill(source.process);
   assert.equal(isAlive(source.process), false);
@@ -156,15 +158,15 @@ test('QEMU throttles the vCPUs only once it is asked to, and stops when the migr
   await until(() => ticks('slow').length > 20, 'the guest counts');
   const qmp = await open(running);
   t.after(() => qmp.close());
-  await promised((done) =>
+  await toPromise((done) =>
     runDialogue(qmp, prepareMigration('source', { mayThrottle: true }), done),
   );
-  await promised((done) => runDialogue(qmp, throttleMigration(0), done));
+  await toPromise((done) => runDialogue(qmp, throttleMigration(0), done));
   // This migration never converges, because the guest dirties more than the downtime limit allows.
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
   const sink = createServer((near) => void near.resume().on('error', () => {}));
   t.after(() => sink.close());
-  const path = join(folder, 'sink');
+  const path = join(directory, 'sink');
   await new Promise<void>((resolve) => sink.listen(path, resolve));
   await qmp.ask('migrate', { uri: `unix:${path}` });
   const throttled = async (): Promise<number> => {
@@ -174,7 +176,7 @@ test('QEMU throttles the vCPUs only once it is asked to, and stops when the migr
   await new Promise((resolve) => setTimeout(resolve, 4000));
   assert.equal(await status(qmp), 'active');
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
-  await promised((done) => runDialogue(qmp, throttleMigration(60), done));
+  await toPromise((done) => runDialogue(qmp, throttleMigration(60), done));
   await until(async () => (await throttled()) === 60, 'a throttle of 60 %', {
     withinMs: 180_000,
     seen: throttled,

@@ -9,21 +9,21 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { requestScope } from '../../src/hypervisors/systemd-scope.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-scope-'));
-process.env['PATH'] = folder;
-after(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-scope-'));
+process.env['PATH'] = directory;
+after(() => rmSync(directory, { recursive: true }));
 
 function request(script: string | null): Promise<string | null> {
-  const path = join(folder, 'busctl');
+  const path = join(directory, 'busctl');
   if (script === null) rmSync(path, { force: true });
   else writeFileSync(path, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   return new Promise((resolve) => requestScope('guest.scope', 4711, resolve));
 }
 
 test("a VM's process is placed in a transient systemd scope in machine.slice", async () => {
-  assert.equal(await request(`echo "$@" > ${folder}/args`), null);
+  assert.equal(await request(`echo "$@" > ${directory}/args`), null);
   assert.match(
-    readFileSync(join(folder, 'args'), 'utf8'),
+    readFileSync(join(directory, 'args'), 'utf8'),
     /StartTransientUnit \S+ guest\.scope fail 4 PIDs au 1 4711 Slice s machine\.slice .* 0\n$/,
   );
 });

@@ -5,10 +5,10 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/process-fence.ts';
+import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/process-control.ts';
 import { ThreadThrottle } from '../../src/hypervisors/thread-throttle.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 
@@ -52,7 +52,7 @@ async function hasEnded(pid: number): Promise<void> {
 }
 
 function set(throttle: ThreadThrottle, some = threads): Promise<void> {
-  return promised((done) => throttle.set({ threads: some, percent: 99 }, done));
+  return toPromise((done) => throttle.set({ threads: some, percent: 99 }, done));
 }
 
 test('QEMU answers QMP while its vCPUs are throttled, and lifting the throttle does not thaw a frozen VM', async () => {

@@ -15,15 +15,15 @@ import { refusePassthroughTpm } from '../../src/hypervisors/qemu/tpm/arguments.t
 import { withArrivingTpm } from '../../src/hypervisors/qemu/tpm/arrival.ts';
 import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
 import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
+import { asTpmParameters } from '../../src/hypervisors/qemu/tpm/parameters.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
-import { asTpmTerms } from '../../src/hypervisors/qemu/tpm/terms.ts';
-import { RemarkList } from '../../src/protocols/migration/remarks.ts';
+import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-tpm-'));
 after(() => rmSync(root, { recursive: true, force: true }));
 const newDirectory = (): string => mkdtempSync(join(root, 'state-'));
 const stateIn = (directory: string) => readFileSync(join(directory, 'tpm2-00.permall'), 'utf8');
-const TERMS = {
+const PARAMETERS = {
   version: '2.0',
   identity: null,
   keys: [],
@@ -60,22 +60,22 @@ test('only the current copy of a TPM state backs the state file, and aborted or 
 test("an incoming VM backs up an existing TPM state of unknown origin, and is refused if it is another VM's", async () => {
   const directory = newDirectory();
   writeFileSync(join(directory, 'tpm2-00.permall'), 'unknown');
-  const remarks = new RemarkList();
+  const collector = new WarningCollector();
   const arrive = (vm: string) =>
     withArrivingTpm({
       vm,
       args: argumentsFor(directory),
       runDirectory: root,
-      terms: { ...TERMS, statePath: directory },
+      parameters: { ...PARAMETERS, statePath: directory },
       // The checks are over by the time that the account is needed, so no swtpm has to start.
       account: () => Promise.reject(new Error('admitted')),
-      folder: '/',
+      workingDirectory: '/',
       allowed: {},
       isTrial: true,
-      remarks,
+      warnings: collector,
     });
   await assert.rejects(arrive('first'), /admitted/);
-  assert.match(String(remarks.forReply?.warnings), /a TPM state that dwcp does not know/);
+  assert.match(String(collector.replyFields?.warnings), /a TPM state that dwcp does not know/);
   generation(directory, 'arrived').makeCurrent('first', false);
   const kept = readdirSync(directory).find((name) => name.includes('.before-')) ?? '';
   assert.equal(readFileSync(join(directory, kept), 'utf8'), 'unknown');
@@ -121,6 +121,7 @@ test("swtpm's version, state directory and keys are read from each syntax of its
 test('a passthrough TPM is refused, and so is a peer\'s TPM state path that is relative or contains ".."', () => {
   const args = ['-tpmdev', 'passthrough,id=t,path=/dev/tpmrm0'];
   assert.throws(() => refusePassthroughTpm('vm', args), /passthrough TPM \(\/dev\/tpmrm0\)/);
-  assert.notEqual(asTpmTerms({ ...TERMS, statePath: '/a' }), null);
-  for (const statePath of ['a', '/a/../b']) assert.equal(asTpmTerms({ ...TERMS, statePath }), null);
+  assert.notEqual(asTpmParameters({ ...PARAMETERS, statePath: '/a' }), null);
+  for (const statePath of ['a', '/a/../b'])
+    assert.equal(asTpmParameters({ ...PARAMETERS, statePath }), null);
 });

@@ -9,7 +9,7 @@ import { after, mock, test } from 'node:test';
 import { nullUnlessFailed } from '../../src/hypervisors/failed-reads.ts';
 import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
 import { filesOpenIn, inspectImage } from '../../src/hypervisors/image-files.ts';
-import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
+import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
 import { snapshotsIn } from '../../src/hypervisors/libvirt/real/snapshots.ts';
 import {
@@ -18,7 +18,7 @@ import {
   identifyProcess,
   readStartTicks,
   thaw,
-} from '../../src/hypervisors/process-fence.ts';
+} from '../../src/hypervisors/process-control.ts';
 import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { backendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
@@ -35,7 +35,7 @@ import { demoQemu } from '../../src/lab/linux-guest.ts';
 import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { guestError, promised } from '../../src/util/promised.ts';
+import { toDwcpError, toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
@@ -57,7 +57,7 @@ test('a QEMU with a missing or damaged record is reported gone only if its proce
   const runDirectory = makeRunDirectory(dataDir);
   const reference = { kind: 'qemu', name: 'db', socketPath: join(runDirectory, 'qmp') } as const;
   const adopt = (id: typeof living) =>
-    promised((done) => qemuHypervisor({ dataDir }).adopt({ ...reference, ...id }, done));
+    toPromise((done) => qemuHypervisor({ dataDir }).adopt({ ...reference, ...id }, done));
   await assert.rejects(adopt(living), /is alive/);
   writeFileSync(join(runDirectory, 'guest.json'), '');
   await assert.rejects(adopt(living), /is alive/);
@@ -67,7 +67,7 @@ test('a QEMU with a missing or damaged record is reported gone only if its proce
 test('an agent that is out of file descriptors does not report a live process as dead', () => {
   const program = `
     import { openSync, writeSync } from 'node:fs';
-    import { isAlive } from '${new URL('../../src/hypervisors/process-fence.js', import.meta.url)}';
+    import { isAlive } from '${new URL('../../src/hypervisors/process-control.js', import.meta.url)}';
     try { for (;;) openSync('/dev/null'); } catch {}
     writeSync(1, String(isAlive(${JSON.stringify(living)})));`;
   const limited = ['-c', 'ulimit -n 64; exec "$0" --input-type=module -e "$1"'];
@@ -103,17 +103,17 @@ test('a QEMU with a damaged record counts as an orphan only if it was never reco
 });
 
 test("an agent keeps a domain's record in memory when its file is damaged, and a restarted agent reports the damage", () => {
-  const notes = notesIn(HOST_RECORDS, dataDir);
-  const note = { name: 'db', uuid: 'u', sharedDisks: ['/a'] };
-  notes.write(note);
+  const records = openDomainRecords(HOST_RECORDS, dataDir);
+  const record = { name: 'db', uuid: 'u', sharedDisks: ['/a'] };
+  records.write(record);
   writeFileSync(join(dataDir, 'db.json'), 'null');
-  assert.deepEqual(notes.read('db'), note);
-  assert.match(String(notesIn(HOST_RECORDS, dataDir).problemWith('db')), /damaged/);
+  assert.deepEqual(records.read('db'), record);
+  assert.match(String(openDomainRecords(HOST_RECORDS, dataDir).problemWith('db')), /damaged/);
 });
 
 test('a TypeError or failed assertion is never reported as a failure of the VM', () => {
-  assert.equal(guestError(new TypeError('x is undefined')).code, 'ERR_DWCP_INTERNAL');
-  assert.throws(() => guestError(new AssertionError('no')), AssertionError);
+  assert.equal(toDwcpError(new TypeError('x is undefined')).code, 'ERR_DWCP_INTERNAL');
+  assert.throws(() => toDwcpError(new AssertionError('no')), AssertionError);
 });
 
 for (const [signal, isCrash] of [
@@ -126,8 +126,8 @@ for (const [signal, isCrash] of [
     const guest = await qemuGuest({ name: signal, qemu: await demoQemu(), args }).open({ dataDir });
     process.kill(guest.reference.pid, signal);
     await new Promise((resolve) => guest.onExit(resolve));
-    assert.equal(await promised((done) => guest.hasCrashed?.(done)), isCrash);
-    await promised((done) => guest.kill(done));
+    assert.equal(await toPromise((done) => guest.hasCrashed?.(done)), isCrash);
+    await toPromise((done) => guest.kill(done));
   });
 }
 
@@ -166,11 +166,12 @@ test('a failure to read a process from /proc is thrown, not treated as an exit o
   const errno = 'EMFILE';
   await whileFailing(['readFileSync'], errno, async () => {
     await assert.rejects(killAll(runDirectory), { errno });
-    for (const look of [commandLine, idsOf]) assert.throws(() => look(process.pid), { errno });
+    for (const inspect of [commandLine, idsOf])
+      assert.throws(() => inspect(process.pid), { errno });
   });
   await whileFailing(['readdirSync'], errno, () => {
-    for (const look of [descriptorLinks, filesOpenIn])
-      assert.throws(() => look(process.pid), { errno });
+    for (const inspect of [descriptorLinks, filesOpenIn])
+      assert.throws(() => inspect(process.pid), { errno });
   });
 });
 
@@ -230,12 +231,12 @@ test('a thaw that cannot read /proc is retried, unless the process has been froz
     const child = spawn('sleep', ['600']);
     t.after(() => child.kill('SIGKILL'));
     const id = identifyProcess(child.pid ?? 0) ?? assert.fail();
-    await promised<void>((done) => freeze(id, done));
+    await toPromise<void>((done) => freeze(id, done));
     return id;
   };
   const [frozenAgain, thawed] = [await frozen(), await frozen()];
   await whileFailing(['readFileSync'], 'EMFILE', () => [frozenAgain, thawed].map(thaw));
-  await promised<void>((done) => freeze(frozenAgain, done));
+  await toPromise<void>((done) => freeze(frozenAgain, done));
   await until(() => !allThreadsStopped(thawed), 'the thaw takes effect');
   assert.ok(allThreadsStopped(frozenAgain));
 });

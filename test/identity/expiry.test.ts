@@ -13,13 +13,13 @@ import { crlFileOf, signList } from '../../src/identity/revocation-signing.ts';
 const DAY_MS = 86_400_000;
 
 test('a certificate or CRL that expires within 30 days causes a warning with the command that renews it', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-expiry-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-expiry-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
   const authority = await createAuthority();
-  saveAuthority(folder, authority);
-  await signList(folder, []);
-  const files = saveNode(join(folder, 'a'), await issueNode(authority, 'a'));
-  const credentials = Credentials.load({ ...files, crlFile: crlFileOf(folder) });
+  saveAuthority(directory, authority);
+  await signList(directory, []);
+  const files = saveNode(join(directory, 'a'), await issueNode(authority, 'a'));
+  const credentials = Credentials.load({ ...files, crlFile: crlFileOf(directory) });
   assert.deepEqual(expiringSoon(credentials), []);
   const listEndsMs = credentials.revocationList?.nextUpdateMs ?? assert.fail();
   const { certificatePem } = credentials.identity;

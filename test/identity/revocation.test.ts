@@ -92,7 +92,7 @@ test("the CA's record of issued certificates lists all serial numbers of a host,
   assert.deepEqual(issuedTo(own, 'c'), []);
 });
 
-interface Parts {
+interface RevocationListFields {
   readonly thisUpdate?: Date;
   readonly nextUpdate?: Date | null;
   readonly extensions?: Extension[];
@@ -101,16 +101,16 @@ interface Parts {
 }
 
 /** Builds a CRL, which `parts` can make invalid in one respect. */
-async function listWith(parts: Parts): Promise<string> {
-  const { signer = authority, nextUpdate = new Date(Date.now() + DAY_MS) } = parts;
+async function listWith(fields: RevocationListFields): Promise<string> {
+  const { signer = authority, nextUpdate = new Date(Date.now() + DAY_MS) } = fields;
   const crl = await x509.X509CrlGenerator.create({
-    issuer: parts.issuer ?? new x509.X509Certificate(signer.certificatePem).subject,
-    thisUpdate: parts.thisUpdate ?? new Date(Date.now() - DAY_MS),
+    issuer: fields.issuer ?? new x509.X509Certificate(signer.certificatePem).subject,
+    thisUpdate: fields.thisUpdate ?? new Date(Date.now() - DAY_MS),
     ...(nextUpdate === null ? {} : { nextUpdate }),
     signingAlgorithm: ALGORITHM,
     signingKey: await importKey(signer.privateKeyPem),
     entries: [{ serialNumber: 'AA' }],
-    extensions: parts.extensions ?? [],
+    extensions: fields.extensions ?? [],
   });
   return x509.PemConverter.encode(crl.rawData, 'X509 CRL');
 }

@@ -106,9 +106,9 @@ test('an agent that cannot read its key file exits with an error that gives the 
   assert.equal(absent.code, 'ERR_DWCP_IDENTITY');
   assert.match(absent.message, /no\.key\.pem: ENOENT/);
   assert.match(absent.hint, /dwcp keys issue/);
-  const folder = await refusedAgent({ identity: { ...identity, keyFile: directory } });
-  assert.equal(folder.code, 'ERR_DWCP_IDENTITY');
-  assert.match(folder.message, /EISDIR/);
+  const directoryPath = await refusedAgent({ identity: { ...identity, keyFile: directory } });
+  assert.equal(directoryPath.code, 'ERR_DWCP_IDENTITY');
+  assert.match(directoryPath.message, /EISDIR/);
 });
 
 test('an agent refuses a key file that other users can read, or that contains no key', async () => {

@@ -33,23 +33,23 @@ const DIRTY_BYTES_PER_SEC = MIB / 32;
 const GUEST = { memoryBytes: 32 * MIB, dirtyBytesPerSec: DIRTY_BYTES_PER_SEC, zeroShare: 0.25 };
 const FULL_PAGES = (0.75 * GUEST.memoryBytes) / PAGE_BYTES;
 const SECRET = 'd1'.repeat(32);
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 test('the content cache cuts the bytes sent for a returning VM, or one with the same contents, by over 80 %', () =>
   onCluster(async (world) => {
     await world.start('vm');
-    const first = await world.move('vm', 'a', 'b');
+    const first = await world.migrateAndAwaitCaches('vm', 'a', 'b');
     assert.equal(first.duplicatePages, 0);
     assert.ok(first.wireBytes > 0.99 * FULL_PAGES * PAGE_BYTES, `${first.wireBytes}`);
-    const back = await world.move('vm', 'b', 'a');
+    const back = await world.migrateAndAwaitCaches('vm', 'b', 'a');
     assert.ok(back.wireBytes < 0.2 * first.wireBytes, `${back.wireBytes} of ${first.wireBytes}`);
-    const second = await world.move('vm', 'a', 'b');
+    const second = await world.migrateAndAwaitCaches('vm', 'a', 'b');
     assert.ok(second.wireBytes < 0.2 * first.wireBytes, `${second.wireBytes}`);
     assert.ok(second.duplicatePages > 0.9 * FULL_PAGES, `${second.duplicatePages}`);
     await world.start('like-it');
     const before = await world.cacheOf('b');
-    const other = await world.move('like-it', 'a', 'b');
+    const other = await world.migrateAndAwaitCaches('like-it', 'a', 'b');
     assert.ok(other.wireBytes < 0.2 * first.wireBytes, `${other.wireBytes}`);
     assert.ok(other.duplicatePages > 0.9 * FULL_PAGES, `${other.duplicatePages}`);
     const cache = await world.cacheOf('b');
@@ -63,7 +63,7 @@ test('the content cache also cuts the bytes sent for a returning QEMU VM by over
   const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
   const { binary, args, env } = JSON.parse(found) as QemuBinary;
   const qemu = { binary, args, env };
-  const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin')];
+  const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'noise.bin')];
   execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
   writeFileSync(noise, randomBytes(8 * MIB));
   await onCluster(
@@ -74,10 +74,10 @@ test('the content cache also cuts the bytes sent for a returning QEMU VM by over
         ...['-display', 'none', '-bios', firmware, '-serial', 'file:@RUN@/serial'],
         ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
       ]);
-      const first = await world.move('vm', 'a', 'b');
+      const first = await world.migrateAndAwaitCaches('vm', 'a', 'b');
       assert.ok(first.wireBytes > 8 * MIB, `${first.wireBytes}`);
-      const back = await world.move('vm', 'b', 'a');
-      const second = await world.move('vm', 'a', 'b');
+      const back = await world.migrateAndAwaitCaches('vm', 'b', 'a');
+      const second = await world.migrateAndAwaitCaches('vm', 'a', 'b');
       for (const { duplicatePages, wireBytes } of [back, second]) {
         assert.ok(wireBytes < 0.2 * first.wireBytes, `${wireBytes} of ${first.wireBytes}`);
         assert.ok(duplicatePages > (0.9 * 8 * MIB) / PAGE_BYTES, `${duplicatePages}`);
@@ -90,13 +90,13 @@ test('the content cache also cuts the bytes sent for a returning QEMU VM by over
 test('corrupt pages and index entries in the content cache cause pages to be sent again, never a wrong page', () =>
   onCluster(async (world) => {
     await world.start('vm');
-    const first = await world.move('vm', 'a', 'b');
+    const first = await world.migrateAndAwaitCaches('vm', 'a', 'b');
     // Corrupt the pages while the agent runs. It reads them from disk on demand.
     for (const file of world.files('b', '.pages')) {
       flip(file, 0, 2 * PAGE_BYTES);
     }
     await world.start('like-it');
-    const rotten = await world.move('like-it', 'a', 'b');
+    const rotten = await world.migrateAndAwaitCaches('like-it', 'a', 'b');
     const cache = await world.cacheOf('b');
     assert.ok(cache.corruptPages > 0.4 * FULL_PAGES, `${cache.corruptPages}`);
     assert.ok(rotten.wireBytes > 0.4 * first.wireBytes, 'what had rotted came whole');
@@ -105,19 +105,19 @@ test('corrupt pages and index entries in the content cache cause pages to be sen
     for (const file of world.files('b', '.index')) flip(file, 64, 48);
     await world.restart('b');
     await world.start('third');
-    const lost = await world.move('third', 'a', 'b');
+    const lost = await world.migrateAndAwaitCaches('third', 'a', 'b');
     assert.equal(lost.duplicatePages, 0, 'entries that do not check tell of nothing');
   }));
 
 test('an agent killed while filling its content cache reuses the complete entries after its restart', () =>
   onCluster(async (world) => {
     await world.start('vm');
-    await world.moved('vm', 'a', 'b');
+    await world.migrateAndCheck('vm', 'a', 'b');
     await until(() => world.bytesOnDisk('b') > 4 * MIB, 'b fills its cache', { everyMs: 10 });
     await world.restart('b');
     const { pages } = await world.cacheOf('b');
     await world.start('like-it');
-    const other = await world.move('like-it', 'a', 'b');
+    const other = await world.migrateAndAwaitCaches('like-it', 'a', 'b');
     assert.ok(other.duplicatePages >= 0.9 * Math.min(pages, FULL_PAGES), `${pages} pages`);
     assert.equal((await world.cacheOf('b')).corruptPages, 0);
   }));
@@ -137,7 +137,7 @@ class World {
     await this.#client('a').startGuest('qemu', name, { args });
   }
 
-  async moved(name: string, from: string, to: string): Promise<MigrationReceipt> {
+  async migrateAndCheck(name: string, from: string, to: string): Promise<MigrationReceipt> {
     const client = this.#client(from);
     await ready(this.#cluster);
     const receipt = await client.migrate(name, { to }, () => {});
@@ -147,8 +147,8 @@ class World {
   }
 
   /** Migrates the guest, then waits until both hosts have cached the transferred pages. */
-  async move(name: string, from: string, to: string): Promise<MigrationReceipt> {
-    const receipt = await this.moved(name, from, to);
+  async migrateAndAwaitCaches(name: string, from: string, to: string): Promise<MigrationReceipt> {
+    const receipt = await this.migrateAndCheck(name, from, to);
     for (const node of [from, to]) {
       const isFilled = async (): Promise<boolean> => !(await this.cacheOf(node)).isFilling;
       await until(isFilled, `${node} filled its cache`);

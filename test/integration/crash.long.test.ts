@@ -54,7 +54,7 @@ function arrived(source: string, node: string): Promise<GuestStatus> {
 async function killInPrecopy(source: string, victim: string): Promise<MigrationPhase> {
   let phase: MigrationPhase = 'preflight';
   let killing: Promise<void> | null = null;
-  const moving = clientOf(cluster, source).migrate(
+  const migration = clientOf(cluster, source).migrate(
     GUEST,
     { to: 'b', maxBandwidth: SLOW_BYTES_PER_SEC },
     (progress) => {
@@ -67,7 +67,7 @@ async function killInPrecopy(source: string, victim: string): Promise<MigrationP
       killing = cluster.crash(victim);
     },
   );
-  await assert.rejects(moving);
+  await assert.rejects(migration);
   assert.ok(killing !== null, 'the kill came before the end');
   await killing;
   return phase;
@@ -92,9 +92,9 @@ test('a source agent killed in pre-copy finds its VM still running after a resta
   );
   assert.equal(await killInPrecopy('c', 'c'), 'precopy');
   await cluster.restart('c');
-  const moved = await arrived('c', 'b');
-  assert.ok((moved.workload?.operations ?? 0) > before, 'it worked on without its agent');
-  assert.equal(moved.workload?.invariantHeld, true);
+  const migratedGuest = await arrived('c', 'b');
+  assert.ok((migratedGuest.workload?.operations ?? 0) > before, 'it worked on without its agent');
+  assert.equal(migratedGuest.workload?.invariantHeld, true);
   assert.equal(await guestAt('c'), undefined);
 });
 
@@ -106,8 +106,8 @@ test('after the agent crashes, a further migration of the VM succeeds', async ()
   );
   assert.equal(receipt.verified, true);
   await until(async () => Boolean((await guestAt('a'))?.workload), 'the guest reports');
-  const moved = await guestAt('a');
-  assert.equal(moved?.state, 'running');
-  assert.equal(moved?.workload?.invariantHeld, true);
+  const migratedGuest = await guestAt('a');
+  assert.equal(migratedGuest?.state, 'running');
+  assert.equal(migratedGuest?.workload?.invariantHeld, true);
   await until(async () => (await guestAt('b')) === undefined, 'the source forgets the VM');
 });

@@ -70,7 +70,7 @@ async function two(ofA: Trust, ofB: Trust): Promise<Two> {
   return { a, b, logged, stop };
 }
 
-async function moved({ a, b }: Two): Promise<MigrationReceipt> {
+async function runMigration({ a, b }: Two): Promise<MigrationReceipt> {
   await until(() => [a, b].every((node) => node.peers()[0]?.connected === true), 'the link stands');
   await until(() => a.group().leader !== null, 'the group has a leader');
   const name = `vm${run}`;
@@ -107,7 +107,7 @@ for (const [what, ofA, ofB, wanted, warnings] of CASES) {
   test(`when ${what}, a VM migrates with encryption ${wanted}, and both hosts report that`, async () => {
     const nodes = await two(ofA, ofB);
     try {
-      const receipt = await moved(nodes);
+      const receipt = await runMigration(nodes);
       assert.equal(receipt.verified, true);
       assert.deepEqual(underway(nodes), [wanted, wanted]);
       for (const node of [nodes.a, nodes.b]) {

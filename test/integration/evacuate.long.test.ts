@@ -71,11 +71,12 @@ test("a host is evacuated through another host's agent, and the migrations match
   assert.ok(shown && last);
   assert.equal(last.state, 'ended');
   assert.equal(last.operator, 'a');
-  const way = ({ moves }: Plan) => moves.map(({ vm, from, to }) => `${vm} ${from} ${to}`);
+  const way = ({ moves: migrations }: Plan) =>
+    migrations.map(({ vm, from, to }) => `${vm} ${from} ${to}`);
   assert.deepEqual(way(last), way(shown));
   assert.ok(last.moves.every(({ state }) => state === 'moved'));
-  for (const { moves } of plans) {
-    const onTheirWay = moves.filter(({ state }) => state === 'moving').map(({ to }) => to);
+  for (const { moves: migrations } of plans) {
+    const onTheirWay = migrations.filter(({ state }) => state === 'moving').map(({ to }) => to);
     assert.equal(new Set(onTheirWay).size, onTheirWay.length, 'one move a link');
   }
   assert.deepEqual(await guestsOf('b'), []);
@@ -89,8 +90,10 @@ test("a host is evacuated through another host's agent, and the migrations match
 test('planned and manual migrations appear in one list, each with who requested it', async () => {
   const [vm = ''] = await guestsOf('a');
   await clientOf('a').migrate(vm, { to: 'c' }, () => {});
-  const { moves } = await clientOf('c').moves();
-  const askers = moves.map(({ operator, planId }) => `${operator} ${planId ? 'plan' : 'hand'}`);
+  const { moves: migrations } = await clientOf('c').moves();
+  const askers = migrations.map(
+    ({ operator, planId }) => `${operator} ${planId ? 'plan' : 'hand'}`,
+  );
   assert.deepEqual([...new Set(askers)].sort(), ['a plan', 'operator hand']);
 });
 
@@ -122,7 +125,10 @@ test('an evacuation finishes after the agent that runs it is killed mid-migratio
   const owners = (await clientOf('b').status()).owners;
   const host = ['a', 'c'].find((node) => owners.some(({ owner }) => owner === node)) ?? 'a';
   const planner = host === 'a' ? 'c' : 'a';
-  const { id, moves } = await clientOf(planner).proposePlan({ type: 'evacuate', subject: host });
+  const { id, moves: migrations } = await clientOf(planner).proposePlan({
+    type: 'evacuate',
+    subject: host,
+  });
   await clientOf(planner).runPlan(id);
   const planNow = async () => (await clientOf(planner).plans()).find((plan) => plan.id === id);
   // A move lasts about a second, so a stalled poll may find it over.
@@ -140,14 +146,15 @@ test('an evacuation finishes after the agent that runs it is killed mid-migratio
     (await clientOf(host).guests()).every(({ migrationId }) => migrationId === null),
   );
   const plan = await planNow();
-  const moved = plan?.moves.filter(({ state }) => state === 'moved').map(({ vm }) => vm) ?? [];
-  assert.equal(plan?.moves.length, moves.length);
+  const migratedVms =
+    plan?.moves.filter(({ state }) => state === 'moved').map(({ vm }) => vm) ?? [];
+  assert.equal(plan?.moves.length, migrations.length);
   // A VM that was migrating to the killed host may have stayed on its source. Each VM must run on
   // exactly one host.
   const running = await Promise.all(['a', 'b', 'c'].map(guestsOf));
   assert.deepEqual(running.flat().sort(), GUESTS);
   assert.deepEqual(
-    (await guestsOf(host)).filter((vm) => moved.includes(vm)),
+    (await guestsOf(host)).filter((vm) => migratedVms.includes(vm)),
     [],
   );
 });

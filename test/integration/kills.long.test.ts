@@ -9,7 +9,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { Draw } from './faults/draw.ts';
-import { FaultyMoves } from './faults/faulty-moves.ts';
+import { FaultyMigrations } from './faults/faulty-migrations.ts';
 import { type Scenario, scenarios } from './faults/scenarios.ts';
 
 const seed = Number(process.env['DWCP_KILLS_SEED'] ?? Date.now() % 1_000_000);
@@ -20,21 +20,21 @@ function outlives(make: () => Arm, share: number): void {
   const name = `a ${arm.kind} VM survives ${count} migrations with a killed agent or a cut connection, seed ${seed}`;
   test(name, { timeout: 1_200_000 }, async (t) => {
     const order = new Draw(seed).shuffled(scenarios);
-    const moves = await FaultyMoves.start(arm);
+    const migrations = await FaultyMigrations.start(arm);
     try {
       for (let index = 0; index < count; index += 1) {
         const scenario = order[index % order.length];
         assert.ok(scenario !== undefined);
         let passed = false;
         await t.test(`${index}: ${nameOf(scenario)}`, async () => {
-          await moves.fail(scenario, new Draw(seed * 1000 + index));
+          await migrations.fail(scenario, new Draw(seed * 1000 + index));
           passed = true;
         });
         // Stop at the first failure, because the next migration would start from a broken state.
         if (!passed) break;
       }
     } finally {
-      await moves.stop();
+      await migrations.stop();
     }
   });
 }

@@ -36,13 +36,13 @@ before(async () => {
 
 after(() => cluster.stop());
 
-interface Move {
+interface RunningMigration {
   readonly id: Promise<string>;
   readonly done: Promise<MigrationReceipt>;
   readonly seen: MigrationProgress[];
 }
 
-function move(guest: string, maxBandwidth?: number): Move {
+function migrate(guest: string, maxBandwidth?: number): RunningMigration {
   const seen: MigrationProgress[] = [];
   let tellId: (id: string) => void = () => {};
   const id = new Promise<string>((resolve) => {
@@ -77,11 +77,11 @@ test('both ends of a link report the TCP congestion control algorithm that the k
 test('migrations obey their bandwidth limit, queue beyond the concurrency limit, and speed up when the limit is lifted', async () => {
   const begunMs = performance.now();
   // 128 MiB at 8 MiB/s would take 16 s.
-  const first = move('vm1', 8 * MIB);
+  const first = migrate('vm1', 8 * MIB);
   const id = await first.id;
-  const second = move('vm2');
+  const second = migrate('vm2');
   await second.id;
-  const third = move('vm3');
+  const third = migrate('vm3');
   const cancelled = assert.rejects(third.done, { code: 'ERR_DWCP_CANCELLED' });
   await until(async () => third.seen.some(({ isWaiting }) => isWaiting));
   assert.equal((await a.status()).waitingMoves, 1);
@@ -110,7 +110,7 @@ test('migrations obey their bandwidth limit, queue beyond the concurrency limit,
   // crashing.
   await assert.rejects(a.limitMigration(id, 2 ** 60), { code: 'ERR_DWCP_USAGE' });
   await assert.rejects(a.setMaxBandwidth('b', 2 ** 60), { code: 'ERR_DWCP_USAGE' });
-  await assert.rejects(move('vm3', 2 ** 60).done, { code: 'ERR_DWCP_USAGE' });
+  await assert.rejects(migrate('vm3', 2 ** 60).done, { code: 'ERR_DWCP_USAGE' });
 });
 
 test("a running migration's bandwidth limit can be lowered through its source or its destination", async () => {
@@ -120,7 +120,7 @@ test("a running migration's bandwidth limit can be lowered through its source or
     'b has ended the earlier migrations',
   );
   const begunMs = performance.now();
-  const third = move('vm3', 32 * MIB);
+  const third = migrate('vm3', 32 * MIB);
   const id = await third.id;
   await a.limitMigration(id, 8 * MIB);
   await b.limitMigration(id, 4 * MIB);

@@ -22,7 +22,7 @@ export async function tell<T>(
 ): Promise<T> {
   const guests = join(dataDir, 'qemu-guests');
   const [path] = readdirSync(guests)
-    .map((folder) => join(guests, folder, 'op'))
+    .map((directory) => join(guests, directory, 'op'))
     .filter((socket) => existsSync(socket));
   if (path === undefined) throw new Error(`no VM in ${guests} has a monitor`);
   const qmp = await openQmp({ path, onEvent: () => {}, onClose: () => {} });

@@ -12,7 +12,7 @@ const NAMES = ['a', 'b', 'c'];
 const to = ['b', 'c'];
 const fleet = new Fleet(NAMES, NAMES);
 const image = randomBytes(3 * MIB + 123);
-const folderOf = (host: string, name: string) =>
+const stateDirectoryOf = (host: string, name: string) =>
   join(fleet.directory, host, 'data/state', `a@${name}`);
 const read = (host: string, name: string) => fleet.node(host).state.read({ origin: 'a', name });
 
@@ -41,13 +41,17 @@ test('published state reaches every host, and an update sends only the changed c
   image.write('changed', MIB);
   assert.deepEqual(await publish('image', image), [MIB, MIB]);
   assert.deepEqual(told, ['image', 'image']);
-  assert.equal(readdirSync(folderOf('c', 'image')).length, 5, 'four chunks and the manifest');
+  assert.equal(
+    readdirSync(stateDirectoryOf('c', 'image')).length,
+    5,
+    'four chunks and the manifest',
+  );
 });
 
 test('published state survives a restart, and a damaged chunk is reported and fetched again', async () => {
   await fleet.stop('b');
-  const [chunk = ''] = readdirSync(folderOf('b', 'image')).sort();
-  writeFileSync(join(folderOf('b', 'image'), chunk), 'rotten bytes', { flag: 'r+' });
+  const [chunk = ''] = readdirSync(stateDirectoryOf('b', 'image')).sort();
+  writeFileSync(join(stateDirectoryOf('b', 'image'), chunk), 'rotten bytes', { flag: 'r+' });
   await fleet.start('b');
   await assert.rejects(read('b', 'image'), { code: 'ERR_DWCP_CORRUPT' });
   const [ofB = 0, ofC] = await publish('image', image);
@@ -70,7 +74,7 @@ test('published text is sent compressed, and published state can be empty or rem
 });
 
 test('publishing fails with the name of a host that cannot store the state, and the next host still receives it', async () => {
-  writeFileSync(folderOf('b', 'blocked'), '');
+  writeFileSync(stateDirectoryOf('b', 'blocked'), '');
   await assert.rejects(publish('blocked', image), {
     code: 'ERR_DWCP_STORAGE',
     message: /did not reach b \(EEXIST/,

@@ -15,7 +15,7 @@ import {
   isAlive,
   type ProcessIdentity,
   readStartTicks,
-} from '../../src/hypervisors/process-fence.ts';
+} from '../../src/hypervisors/process-control.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
@@ -53,7 +53,7 @@ interface Job {
   readonly shell: ChildProcess;
   readonly agent: ProcessIdentity;
   /** A control process that stays in the job's session, as a guest would without `setsid`. */
-  readonly witness: ProcessIdentity;
+  readonly controlProcess: ProcessIdentity;
 }
 
 /**
@@ -75,9 +75,13 @@ function startJob(config: string): Promise<Job> {
     createInterface({ input: shell.stdout }).on('line', (line) => {
       const [name = '', pid] = line.split(' ');
       if (name === 'agent' || name === 'witness') pids.set(name, identityOf(Number(pid)));
-      const [agent, witness] = [pids.get('agent'), pids.get('witness')];
-      if (line.startsWith('{"type":"ready"') && agent !== undefined && witness !== undefined) {
-        resolve({ shell, agent, witness });
+      const [agent, controlProcess] = [pids.get('agent'), pids.get('witness')];
+      if (
+        line.startsWith('{"type":"ready"') &&
+        agent !== undefined &&
+        controlProcess !== undefined
+      ) {
+        resolve({ shell, agent, controlProcess });
       }
     });
   });
@@ -105,13 +109,16 @@ async function freezeOnA(cluster: DemoCluster, arm: Arm): Promise<ProcessIdentit
   return identity;
 }
 
-async function killAndWatch({ shell, agent, witness }: Job, guest: ProcessIdentity): Promise<void> {
-  process.kill(witness.pid, 'SIGSTOP');
-  await until(() => allThreadsStopped(witness), 'the witness is stopped');
+async function killAndWatch(
+  { shell, agent, controlProcess }: Job,
+  guest: ProcessIdentity,
+): Promise<void> {
+  process.kill(controlProcess.pid, 'SIGSTOP');
+  await until(() => allThreadsStopped(controlProcess), 'the witness is stopped');
   process.kill(agent.pid, 'SIGKILL');
   // The control process proves that the danger is real: the kernel sends SIGHUP and SIGCONT to the
   // orphaned group.
-  await until(() => !isAlive(witness), 'the witness was woken, and hung up on');
+  await until(() => !isAlive(controlProcess), 'the witness was woken, and hung up on');
   shell.kill('SIGKILL');
   const untilMs = performance.now() + WATCH_MS;
   while (performance.now() < untilMs) {

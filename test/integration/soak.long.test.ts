@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { cellsOf, FAULTS, GUESTS, VICTIMS } from '../soak/cells.ts';
 import { type SoakReport, soak } from '../soak/soak.ts';
-import { stepsOfMove } from '../soak/steps.ts';
+import { migrationSteps } from '../soak/steps.ts';
 import { Draw } from './faults/draw.ts';
 
 /** Longer than every timeout of a source whose guest is frozen. */
@@ -15,7 +15,7 @@ const RUNS_AGAIN_WITHIN_MS = 60_000;
 const everything = { guests: GUESTS, victims: VICTIMS, faults: FAULTS, step: null };
 
 test('a source that is cut off from the quorum does not resume its frozen VM, even during a long partition', async () => {
-  const step = stepsOfMove().find((each) => each.step === 'before put arrival');
+  const step = migrationSteps().find((each) => each.step === 'before put arrival');
   assert.ok(step !== undefined, 'the destination keeps what arrived before it settles it');
   const cells = cellsOf({
     guests: ['memory'],

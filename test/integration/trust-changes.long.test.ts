@@ -135,7 +135,7 @@ async function underway(from: Id, to: Id): Promise<MigrationSession> {
   return session;
 }
 
-function linkNews(): string[] {
+function linkLogLines(): string[] {
   return events.flatMap((event) =>
     event.type === 'peerUp' || event.type === 'peerDown' ? [`${event.type} ${event.peer}`] : [],
   );
@@ -151,7 +151,10 @@ test('a migration completes verified while both hosts renew their certificates a
   await signList(directory, old);
   // No reload is needed, because the nodes watch their CRL files.
   for (const id of IDS) giveList(id);
-  await until(() => linkNews().includes('peerDown b'), 'the link under the old certificate ends');
+  await until(
+    () => linkLogLines().includes('peerDown b'),
+    'the link under the old certificate ends',
+  );
   const down = events.find((event) => event.type === 'peerDown' && event.peer === 'b');
   // Host b may read its CRL first and close the link, which the other end sees as a close or a
   // reset.
@@ -160,7 +163,7 @@ test('a migration completes verified while both hosts renew their certificates a
     /revoked|closed the connection|^lost the connection to b$/,
   );
   await until(
-    () => linkNews().at(-1) !== undefined && linkNews().includes('peerUp b'),
+    () => linkLogLines().at(-1) !== undefined && linkLogLines().includes('peerUp b'),
     'it is back',
   );
   await nodeOf('a').setMigrationBandwidth(session.id, 0);

@@ -22,19 +22,19 @@ const PAGES = SIZE.memoryBytes / 4096;
 /** After so many ticks the guest has checked every one of its pages. */
 const LAP_TICKS = (SIZE.memoryBytes / SIZE.dirtyBytesPerSec) * SIZE.ticksPerSec;
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-kvm-'));
-after(() => rmSync(folder, { recursive: true }));
+const directoryPath = mkdtempSync(join(tmpdir(), 'dwcp-kvm-'));
+after(() => rmSync(directoryPath, { recursive: true }));
 const qemu = await demoQemu();
 const noKvm = await whyNoKvm(qemu);
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
-const args = await firmwareGuest(join(folder, 'firmware.bin'), SIZE);
-await saveNodeKeys(folder);
+const args = await firmwareGuest(join(directoryPath, 'firmware.bin'), SIZE);
+await saveNodeKeys(directoryPath);
 
 async function withVm(t: TestContext, settings: Partial<StartNodeOptions> = {}): Promise<TwoNodes> {
-  const directory = mkdtempSync(join(folder, 'nodes-'));
+  const directory = mkdtempSync(join(directoryPath, 'nodes-'));
   const nodes = await TwoNodes.start({
     directory,
-    keys: folder,
+    keys: directoryPath,
     qemu,
     electionMs,
     settings,

@@ -109,14 +109,14 @@ export class TwoNodes {
   }
 
   async until(what: string, holds: () => boolean): Promise<void> {
-    const said = (): string => [...this.console.lines].join('\n');
-    const look = (): boolean => {
+    const output = (): string => [...this.console.lines].join('\n');
+    const poll = (): boolean => {
       const isMet = holds();
       if (this.console.fault !== null) throw new Error(this.console.fault);
       if (isMet || this.pid !== 0) return isMet;
-      throw new Error(`the VM ended before: ${what}. The guest said:\n${said()}`);
+      throw new Error(`the VM ended before: ${what}. The guest said:\n${output()}`);
     };
-    await until(look, what, { withinMs: WAIT_WITHIN_MS, everyMs: POLL_MS, seen: said });
+    await until(poll, what, { withinMs: WAIT_WITHIN_MS, everyMs: POLL_MS, seen: output });
   }
 
   async stop(): Promise<void> {

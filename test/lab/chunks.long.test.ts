@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { ModePair } from '../../bench/link/mode-switch-pair.ts';
 import { withWan } from '../../src/lab/wan/wan.ts';
+import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-classifier.ts';
 import { MODE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
-import { MODE_THRESHOLDS } from '../../src/protocols/link/mode-judge.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 const KIB = 2 ** 10;
@@ -20,7 +20,7 @@ it('on a slow link, uncompressed pages are sent in small chunks, even in datacen
       regionBytes: 8 * 2 ** 20,
       rules: { ...MODE_THRESHOLDS, ...MODE_LIMITS },
     });
-    const damage = await pair.during(async () => {});
+    const damage = await pair.measureDamageDuring(async () => {});
     assert.deepEqual(damage, { lostBytes: 0, doubledBytes: 0 });
     const { wireBytesSent, chunksSent } = pair.sent;
     const chunkBytes = wireBytesSent / chunksSent;

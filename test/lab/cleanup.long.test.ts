@@ -54,10 +54,10 @@ describe('the network lab leaves no namespace and no process behind', { skip: ne
     const lab = spawn(process.execPath, [LAB, '--profile', 'metro', '--', 'sh', '-c', script], {
       stdio: ['ignore', 'pipe', 'inherit'],
     });
-    const said = once(createInterface({ input: lab.stdout }), 'line') as Promise<[string]>;
+    const output = once(createInterface({ input: lab.stdout }), 'line') as Promise<[string]>;
     const [code] = (await once(lab, 'exit')) as [number];
     assert.equal(code, 7);
-    const [name] = await said;
+    const [name] = await output;
     assert.match(name, /^dwcp-lab-\d+-a$/);
     assert.deepEqual(namespacesLeft(Number(name.split('-')[2])), []);
   });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { lies, measureLink } from '../../bench/lab/measure.ts';
+import { measureLink, shapeMismatches } from '../../bench/lab/measure.ts';
 import { link, PROFILES, type WanProfile, type WanShape } from '../../src/lab/wan/profiles.ts';
 import { type WanDirectionStats, withWan } from '../../src/lab/wan/wan.ts';
 
@@ -24,11 +24,19 @@ describe('an emulated network link', { skip: needsRoot }, () => {
         let measured = await measureLink(wan, EFFORT);
         // Retrying is safe: load can make a measurement worse, but cannot make a bad link look
         // good.
-        for (let tries = 1; tries < 3 && lies(wan.shape, measured).length > 0; tries += 1) {
+        for (
+          let tries = 1;
+          tries < 3 && shapeMismatches(wan.shape, measured).length > 0;
+          tries += 1
+        ) {
           measured = await measureLink(wan, EFFORT);
         }
         const { ab, ba } = await wan.stats();
-        assert.deepEqual(lies(wan.shape, measured), [], JSON.stringify({ measured, ab }));
+        assert.deepEqual(
+          shapeMismatches(wan.shape, measured),
+          [],
+          JSON.stringify({ measured, ab }),
+        );
         assert.equal(faults(ab) + faults(ba), 0);
         assert.equal(ab.largestPacketBytes <= 1500, true, 'no packet is longer than the MTU');
       });
@@ -50,10 +58,14 @@ describe('an emulated network link', { skip: needsRoot }, () => {
         // On a busy machine, a link that is too fast may occasionally measure as correct, but not
         // repeatedly.
         let measured = await measureLink(wan, BRIEFLY);
-        for (let tries = 1; tries < 3 && !found.test(lies(honest, measured).join()); tries += 1) {
+        for (
+          let tries = 1;
+          tries < 3 && !found.test(shapeMismatches(honest, measured).join());
+          tries += 1
+        ) {
           measured = await measureLink(wan, BRIEFLY);
         }
-        assert.match(lies(honest, measured).join(), found, JSON.stringify(measured));
+        assert.match(shapeMismatches(honest, measured).join(), found, JSON.stringify(measured));
       });
     });
   }

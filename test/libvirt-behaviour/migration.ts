@@ -1,7 +1,7 @@
 /** One domain's migration, phase by phase. */
 import assert from 'node:assert/strict';
 import {
-  type Begun,
+  type BeginResult,
   type DomainId,
   type DomainState,
   type LibvirtConnection,
@@ -46,7 +46,7 @@ export class Migration {
   }
 
   async prepare(): Promise<void> {
-    const { xml, cookie } = await this.ask<Begun>((done) =>
+    const { xml, cookie } = await this.ask<BeginResult>((done) =>
       this.near.begin(this.domain, FLAGS, done),
     );
     const parameters = { destination_xml: xml, migrate_uri: this.#uri };
@@ -77,7 +77,7 @@ export class Migration {
 
   /** Waits until libvirt shows the domain so: `running`, `off`, or `paused by migration`. */
   async reaches(host: Host, wanted: string): Promise<void> {
-    for (let looks = 0; looks < 40 && (await this.state(host)) !== wanted; looks += 1)
+    for (let polls = 0; polls < 40 && (await this.state(host)) !== wanted; polls += 1)
       await this.fixture.settle();
     assert.equal(await this.state(host), wanted);
   }

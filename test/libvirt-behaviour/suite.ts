@@ -17,18 +17,18 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
   const after = (
     phase: 'Prepare' | 'Perform',
     name: string,
-    body: (move: Migration, fixture: Fixture) => Promise<void>,
+    body: (migration: Migration, fixture: Fixture) => Promise<void>,
   ): void =>
     void it(`after ${phase}, ${name}`, async () => {
       count += 1;
-      const move = await Migration.of(fixture(), `vm${count}`);
+      const migration = await Migration.of(fixture(), `vm${count}`);
       try {
-        await move.prepare();
-        if (phase === 'Perform') await move.ask(move.perform);
-        await body(move, move.fixture);
+        await migration.prepare();
+        if (phase === 'Perform') await migration.ask(migration.perform);
+        await body(migration, migration.fixture);
       } finally {
-        move.end();
-        for (const host of [move.fixture.source, move.fixture.destination])
+        migration.end();
+        for (const host of [migration.fixture.source, migration.fixture.destination])
           await host.killKeepers();
       }
     });
@@ -36,31 +36,36 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
   after(
     'Perform',
     'source and destination stay paused, and Finish and Confirm work on new connections',
-    async (move, { source, destination }) => {
-      const { domain } = move;
-      for (const libvirt of [move.near, move.far]) {
-        await move.ask<ProcessId>((done) => libvirt.keep(domain.name, done));
+    async (migration, { source, destination }) => {
+      const { domain } = migration;
+      for (const libvirt of [migration.near, migration.far]) {
+        await migration.ask<ProcessId>((done) => libvirt.startKeeper(domain.name, done));
         libvirt.close();
       }
-      await move.fixture.settle();
+      await migration.fixture.settle();
       assert.deepEqual(
-        [await move.state(source), await move.state(destination)],
+        [await migration.state(source), await migration.state(destination)],
         [WAITING, WAITING],
       );
-      assert.deepEqual([await move.hasJob(), await move.hasJob(destination)], [true, true]);
-      await move.askAgain(destination, (libvirt, done) =>
+      assert.deepEqual(
+        [await migration.hasJob(), await migration.hasJob(destination)],
+        [true, true],
+      );
+      await migration.askAgain(destination, (libvirt, done) =>
         libvirt.finish(domain.name, FLAGS, false, done),
       );
-      await move.askAgain(source, (libvirt, done) => libvirt.confirm(domain, FLAGS, false, done));
-      assert.equal(await move.state(destination), 'running');
+      await migration.askAgain(source, (libvirt, done) =>
+        libvirt.confirm(domain, FLAGS, false, done),
+      );
+      assert.equal(await migration.state(destination), 'running');
       assert.equal(
-        await move.askAgain<DomainId | null>(source, (libvirt, done) =>
+        await migration.askAgain<DomainId | null>(source, (libvirt, done) =>
           libvirt.lookup(domain.name, done),
         ),
         null,
       );
       assert.equal(
-        await move.askAgain<boolean>(destination, (libvirt, done) =>
+        await migration.askAgain<boolean>(destination, (libvirt, done) =>
           libvirt.isPersistent(domain, done),
         ),
         false,
@@ -71,21 +76,24 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
   after(
     'Prepare',
     'closing the connections ends the migration job and the destination QEMU',
-    async (move, { source, destination }) => {
-      move.near.close();
-      move.far.close();
-      await move.reaches(destination, 'off');
-      assert.deepEqual([await move.state(source), await move.hasJob()], ['running', false]);
+    async (migration, { source, destination }) => {
+      migration.near.close();
+      migration.far.close();
+      await migration.reaches(destination, 'off');
+      assert.deepEqual(
+        [await migration.state(source), await migration.hasJob()],
+        ['running', false],
+      );
     },
   );
 
   after(
     'Prepare',
     'a cancelled Finish kills the destination QEMU, and fails',
-    async (move, { destination }) => {
-      const { name } = move.domain;
+    async (migration, { destination }) => {
+      const { name } = migration.domain;
       await assert.rejects(
-        move.ask((done) => move.far.finish(name, FLAGS, true, done)),
+        migration.ask((done) => migration.far.finish(name, FLAGS, true, done)),
         REFUSED,
       );
       assert.equal(destination.hasQemu(name), false);
@@ -95,41 +103,44 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
   after(
     'Prepare',
     'cutting the stream at switchover resumes the source, and leaves the destination paused',
-    async (move, { source, destination }) => {
-      move.stream.dropAnswers();
-      const performed = begin(move.perform);
-      await move.reaches(source, WAITING);
-      await move.fixture.settle();
-      move.stream.cut();
-      await move.fixture.until(() => performed() !== null, 'Perform ends');
+    async (migration, { source, destination }) => {
+      migration.stream.dropAnswers();
+      const performed = begin(migration.perform);
+      await migration.reaches(source, WAITING);
+      await migration.fixture.settle();
+      migration.stream.cut();
+      await migration.fixture.until(() => performed() !== null, 'Perform ends');
       assert.equal(performed()?.ok, false);
-      await move.reaches(source, 'running');
-      assert.deepEqual([await move.hasJob(), await move.state(destination)], [false, WAITING]);
+      await migration.reaches(source, 'running');
+      assert.deepEqual(
+        [await migration.hasJob(), await migration.state(destination)],
+        [false, WAITING],
+      );
     },
   );
 
   after(
     'Prepare',
     'restarting the source libvirtd at switchover resumes the source',
-    async (move, { source }) => {
-      move.stream.dropAnswers();
-      begin(move.perform);
-      await move.reaches(source, WAITING);
+    async (migration, { source }) => {
+      migration.stream.dropAnswers();
+      begin(migration.perform);
+      await migration.reaches(source, WAITING);
       await source.restartDaemon();
-      await move.reaches(source, 'running');
+      await migration.reaches(source, 'running');
     },
   );
 
   after(
     'Perform',
     'the migration job blocks a resume until its connection closes',
-    async (move, { source, settle }) => {
+    async (migration, { source, settle }) => {
       const operator = await source.connect();
-      const resumed = begin((done) => operator.resume(move.domain, done));
+      const resumed = begin((done) => operator.resume(migration.domain, done));
       await settle();
-      assert.deepEqual([resumed(), await move.state(source)], [null, WAITING]);
-      move.near.close();
-      await move.reaches(source, 'running');
+      assert.deepEqual([resumed(), await migration.state(source)], [null, WAITING]);
+      migration.near.close();
+      await migration.reaches(source, 'running');
       operator.close();
     },
   );
@@ -137,53 +148,55 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
   after(
     'Perform',
     'restarting the source libvirtd drops the job and leaves the source paused',
-    async (move, { source }) => {
+    async (migration, { source }) => {
       await source.restartDaemon();
-      assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
+      assert.deepEqual([await migration.hasJob(), await migration.state(source)], [false, WAITING]);
       await assert.rejects(
-        move.askAgain(source, (libvirt, done) => libvirt.confirm(move.domain, FLAGS, false, done)),
+        migration.askAgain(source, (libvirt, done) =>
+          libvirt.confirm(migration.domain, FLAGS, false, done),
+        ),
         REFUSED,
       );
-      await move.askAgain(source, (libvirt, done) => libvirt.resume(move.domain, done));
-      assert.equal(await move.state(source), 'running');
+      await migration.askAgain(source, (libvirt, done) => libvirt.resume(migration.domain, done));
+      assert.equal(await migration.state(source), 'running');
     },
   );
 
   after(
     'Perform',
     'restarting the destination libvirtd kills the destination QEMU',
-    async (move, { destination }) => {
+    async (migration, { destination }) => {
       await destination.restartDaemon();
-      await move.reaches(destination, 'off');
+      await migration.reaches(destination, 'off');
     },
   );
 
   after(
     'Perform',
     'restarting the destination libvirtd after Finish leaves the domain running',
-    async (move, { destination, settle }) => {
-      await move.ask(move.finish);
+    async (migration, { destination, settle }) => {
+      await migration.ask(migration.finish);
       await destination.restartDaemon();
       await settle();
-      assert.equal(await move.state(destination), 'running');
+      assert.equal(await migration.state(destination), 'running');
     },
   );
 
   after(
     'Perform',
     'closing the connection while QEMU is frozen hangs libvirtd until QEMU is thawed',
-    async (move, { source, settle, until }) => {
+    async (migration, { source, settle, until }) => {
       const other = await source.connect();
-      source.signalQemu(move.domain.name, 'SIGSTOP');
-      assert.equal(await move.state(source), WAITING);
-      move.near.close();
+      source.signalQemu(migration.domain.name, 'SIGSTOP');
+      assert.equal(await migration.state(source), WAITING);
+      migration.near.close();
       await settle();
       const version = begin<number>((done) => other.version(done));
       await settle();
       assert.equal(version(), null);
-      source.signalQemu(move.domain.name, 'SIGCONT');
+      source.signalQemu(migration.domain.name, 'SIGCONT');
       await until(() => version() !== null, 'libvirtd answers again');
-      assert.deepEqual([await move.hasJob(), await move.state(source)], [false, WAITING]);
+      assert.deepEqual([await migration.hasJob(), await migration.state(source)], [false, WAITING]);
       other.close();
     },
   );

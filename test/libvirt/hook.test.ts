@@ -13,7 +13,7 @@ import type { HookQuestion } from '../../src/ports/domains.ts';
 import { withMigrationId } from '../../src/protocols/libvirt/hook.ts';
 import { element, formatXml } from '../../src/protocols/libvirt/xml.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 const UUID = '11111111-2222-4333-8444-555555555555';
 const NAME = `it's "a" $(vm)`;
@@ -40,7 +40,7 @@ async function installed(t: TestContext) {
     done(question.migrationId === null ? refusal : succeeded(undefined));
   });
   t.after(stop);
-  await promised<void>((done) => hook.guard([UUID], done));
+  await toPromise<void>((done) => hook.guard([UUID], done));
   const run = (operation: string, xml = domain(UUID)): Promise<string> =>
     new Promise((resolve) => {
       const args = [NAME, operation, 'begin', '-'];
@@ -94,7 +94,7 @@ test("a starting agent restores a hook that was deleted or disabled, before it h
 test('a hook that cannot be written is reported as a problem until a write succeeds', async (t) => {
   const { root, hook } = await installed(t);
   const hooks = join(root, 'etc/libvirt/hooks');
-  const guard = () => promised<void>((done) => hook.guard([UUID], done));
+  const guard = () => toPromise<void>((done) => hook.guard([UUID], done));
   rmSync(hooks, { recursive: true });
   writeFileSync(hooks, '');
   await assert.rejects(guard(), (error) => error === hook.problem);

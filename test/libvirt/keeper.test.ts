@@ -10,9 +10,9 @@ import {
   keeperLabel,
   startKeeper,
 } from '../../src/hypervisors/libvirt/real/keeper.ts';
-import { kill } from '../../src/hypervisors/process-fence.ts';
+import { kill } from '../../src/hypervisors/process-control.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
 test('an agent finds its connection-keeper processes for a domain, and not those of another domain or agent', async (t) => {
@@ -21,7 +21,7 @@ test('an agent finds its connection-keeper processes for a domain, and not those
   const server = createServer((accepted) => accepted.resume()).listen(join(ours, 'socket'));
   const socket = connect(join(ours, 'socket'));
   const keepers: ProcessId[] = [];
-  const endAll = () => Promise.all(keepers.map((id) => promised<void>((done) => kill(id, done))));
+  const endAll = () => Promise.all(keepers.map((id) => toPromise<void>((done) => kill(id, done))));
   t.after(async () => {
     await endAll();
     socket.destroy();
@@ -31,7 +31,7 @@ test('an agent finds its connection-keeper processes for a domain, and not those
   await once(socket, 'connect');
   const labels = [keeperLabel(ours, 'db'), keeperLabel(ours, 'db 2'), keeperLabel(theirs, 'db')];
   for (const label of labels)
-    keepers.push(await promised<ProcessId>((done) => startKeeper(socket, label, done)));
+    keepers.push(await toPromise<ProcessId>((done) => startKeeper(socket, label, done)));
   // A process shows its name and environment only a moment after `spawn` has returned.
   await until(() => labels.every((label) => findKeepers(label).length > 0), 'the keepers run');
   assert.deepEqual(

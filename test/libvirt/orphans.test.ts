@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { SimRecordFiles } from '../../sim/hypervisor/record-files.ts';
 import { calmPlan } from '../../sim/world/fault-plan.ts';
 import { World } from '../../sim/world/world.ts';
-import { notesIn } from '../../src/hypervisors/libvirt/notes.ts';
+import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { DomainOrphans } from '../../src/hypervisors/libvirt/orphans.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../src/ports/libvirt/host.ts';
@@ -12,21 +12,21 @@ import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts'
 
 const processOf = (pid: number): ProcessId => ({ pid, startTicks: 0 });
 const incoming = { definition: '', isFinishing: false };
-const NOTE = { name: 'db', uuid: 'u', pid: 1, keeper: processOf(2), incoming };
+const RECORD = { name: 'db', uuid: 'u', pid: 1, keeper: processOf(2), incoming };
 
 /** The first review has failed, because /proc was unreadable. */
 function afterFailedReview() {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['a'], clients: [] });
   const files = new SimRecordFiles();
-  const notes = notesIn(files, '/domains');
-  notes.write(NOTE);
+  const records = openDomainRecords(files, '/domains');
+  records.write(RECORD);
   files.failing.add('/domains/db.json');
-  assert.deepEqual(notes.all(), []);
+  assert.deepEqual(records.all(), []);
   files.failing.clear();
   const killed: number[] = [];
   let qemu: ProcessId | null | 'unknown' = 'unknown';
   const host = {
-    notes,
+    notes: records,
     clock: world.hostAt(0).clock,
     snapshots: { remove: () => {} },
     daemon: { connect: () => {} },
@@ -53,18 +53,18 @@ function afterFailedReview() {
     return killed;
   };
   review('unknown');
-  return { notes, review };
+  return { notes: records, review };
 }
 
 test('a failed clean-up of an orphaned incoming domain is retried', () => {
-  const { notes, review } = afterFailedReview();
-  assert.deepEqual(review(null), [NOTE.keeper.pid]);
-  assert.equal(notes.read('db'), null);
+  const { notes: records, review } = afterFailedReview();
+  assert.deepEqual(review(null), [RECORD.keeper.pid]);
+  assert.equal(records.read('db'), null);
 });
 
 test('a retried clean-up does not kill a newer incoming migration of the same domain', () => {
-  const { notes, review } = afterFailedReview();
-  notes.write({ ...NOTE, pid: undefined, keeper: processOf(3) });
+  const { notes: records, review } = afterFailedReview();
+  records.write({ ...RECORD, pid: undefined, keeper: processOf(3) });
   assert.deepEqual(review(null), []);
 });
 

@@ -31,10 +31,10 @@ async function answersTo(pieces: readonly Buffer[]): Promise<unknown[]> {
   const socket = new Duplex({ read() {}, write: (_, __, next) => next() });
   const channel = new RpcChannel(socket);
   const answers: unknown[] = [];
-  const note = (outcome: Outcome<unknown>) =>
+  const record = (outcome: Outcome<unknown>) =>
     answers.push(outcome.ok ? outcome.value : outcome.error.code);
-  channel.call(LIST, note);
-  channel.call(LIST, note);
+  channel.call(LIST, record);
+  channel.call(LIST, record);
   for (const piece of pieces) socket.emit('data', piece);
   channel.close();
   await turn();

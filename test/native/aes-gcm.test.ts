@@ -49,21 +49,21 @@ for (const name of ['OpenSSL', 'libgcrypt']) {
   test(`${name} agrees with Node's crypto however a frame is split`, { skip }, () => {
     const property = fc.property(fc.constantFrom(16, 32), FRAMES, (keyBytes, frames) => {
       const key = randomBytes(keyBytes);
-      const [sealer, opener] = [new AesGcm(name, key, true), new AesGcm(name, key, false)];
+      const [encryptor, opener] = [new AesGcm(name, key, true), new AesGcm(name, key, false)];
       for (const { headerBytes, partBytes, isInPlace } of frames) {
         const [nonce, header] = [randomBytes(12), randomBytes(headerBytes)];
         const parts = partBytes.map((bytes) => randomBytes(bytes));
-        const room = (from: Buffer[]): Buffer[] =>
+        const allocateOutputs = (from: Buffer[]): Buffer[] =>
           isInPlace ? from : from.map((part) => Buffer.alloc(part.length));
         const text = Buffer.concat(parts);
         const node = createCipheriv(keyBytes === 16 ? 'aes-128-gcm' : 'aes-256-gcm', key, nonce);
         const expected = Buffer.concat([node.setAAD(header).update(text), node.final()]);
 
-        const sealed = room(parts);
-        const tag = sealer.encrypt(nonce, header, parts, sealed);
-        assert.deepEqual([Buffer.concat(sealed), tag], [expected, node.getAuthTag()]);
-        const opened = room(sealed);
-        assert.ok(opener.open(nonce, header, sealed, opened, tag));
+        const encrypted = allocateOutputs(parts);
+        const tag = encryptor.encrypt(nonce, header, parts, encrypted);
+        assert.deepEqual([Buffer.concat(encrypted), tag], [expected, node.getAuthTag()]);
+        const opened = allocateOutputs(encrypted);
+        assert.ok(opener.open(nonce, header, encrypted, opened, tag));
         assert.deepEqual(Buffer.concat(opened), text);
       }
     });

@@ -34,8 +34,8 @@ const WHILE_PAUSED = Buffer.concat([
 ]);
 
 async function gated(t: TestContext) {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-gate-'));
-  const paths = { listenPath: join(folder, 'qemu'), onwardPath: join(folder, 'onward') };
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-gate-'));
+  const paths = { listenPath: join(directory, 'qemu'), onwardPath: join(directory, 'onward') };
   const server = createServer({ allowHalfOpen: true }).listen(paths.onwardPath);
   await once(server, 'listening');
   const events: DeviceGateEvent[] = [];
@@ -48,7 +48,7 @@ async function gated(t: TestContext) {
     gate.close();
     for (const socket of [qemu, onward]) socket.destroy();
     server.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   return { gate, qemu, onward, events, arrived: () => Buffer.concat(pieces) };
 }

@@ -23,7 +23,7 @@ function pullFrom(sender: LinkSendCore, stream: number, isBound = false) {
 }
 
 /** Delivers a chunk, and returns the pages that it may write. */
-function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]): number[] {
+function deliverChunk(receiver: LinkReceiveCore, seq: number, pages: readonly number[]): number[] {
   const offer = receiver.offered(seq, CHUNK_BYTES);
   if (offer === 'duplicate') return [];
   assert.equal(offer, 'new');
@@ -37,19 +37,19 @@ function land(receiver: LinkReceiveCore, seq: number, pages: readonly number[]):
  * page.
  */
 class Model {
-  readonly landed = new Set<number>();
+  readonly writtenSeqs = new Set<number>();
   readonly pages: number[] = new Array(PAGES).fill(0);
 
   cumulative(): number {
     let seq = 0;
-    while (this.landed.has(seq + 1)) seq += 1;
+    while (this.writtenSeqs.has(seq + 1)) seq += 1;
     return seq;
   }
 
   /** Returns the pages that this chunk may write. */
-  land(seq: number, pages: readonly number[]): number[] {
-    if (this.landed.has(seq)) return [];
-    this.landed.add(seq);
+  deliverChunk(seq: number, pages: readonly number[]): number[] {
+    if (this.writtenSeqs.has(seq)) return [];
+    this.writtenSeqs.add(seq);
     const written = pages.filter((page) => (this.pages[page] ?? 0) < seq);
     for (const page of written) this.pages[page] = seq;
     return written;
@@ -105,13 +105,13 @@ test('every chunk is written exactly once under any order of chunks, acks, dupli
       };
       const deliver = (seq: number): void => {
         const pages = pagesOf(seq).filter((page, index, all) => all.indexOf(page) === index);
-        assert.deepEqual(land(receiver, seq, pages), model.land(seq, pages));
+        assert.deepEqual(deliverChunk(receiver, seq, pages), model.deliverChunk(seq, pages));
         const ack = receiver.ack();
         assert.equal(ack.cumulative, model.cumulative());
         assert.equal(ack.creditBytes, model.cumulative() * CHUNK_BYTES + WINDOW_BYTES);
         assert.deepEqual(
           ack.written,
-          [...model.landed].filter((s) => s > ack.cumulative).sort((a, b) => a - b),
+          [...model.writtenSeqs].filter((s) => s > ack.cumulative).sort((a, b) => a - b),
         );
         acks.push(ack);
         delivered.push(seq);
@@ -120,7 +120,7 @@ test('every chunk is written exactly once under any order of chunks, acks, dupli
         const seqs = sender.acked(ack.cumulative, ack.creditBytes, ack.written);
         assert.ok(seqs !== null);
         for (const seq of seqs) {
-          assert.ok(model.landed.has(seq), 'released what never landed');
+          assert.ok(model.writtenSeqs.has(seq), 'released what never landed');
           assert.ok(!released.has(seq), 'released twice');
           released.add(seq);
         }
@@ -234,8 +234,8 @@ test('a chunk whose sequence number is zero or too far ahead is rejected', () =>
 
 test('a chunk that arrives late does not overwrite pages written by a newer chunk', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
-  assert.deepEqual(land(receiver, 2, [3, 4]), [3, 4]);
-  assert.deepEqual(land(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
+  assert.deepEqual(deliverChunk(receiver, 2, [3, 4]), [3, 4]);
+  assert.deepEqual(deliverChunk(receiver, 1, [2, 3]), [2], 'page 3 has newer content');
 });
 
 test('between a block of zeros and a single page in it, the newer one wins, whichever arrives first', () => {
@@ -251,7 +251,7 @@ test('between a block of zeros and a single page in it, the newer one wins, whic
 test('calling the send or receive core in violation of a precondition fails an assertion', () => {
   const receiver = new LinkReceiveCore(WINDOW_BYTES, PAGES);
   assert.throws(() => receiver.admitPage(0, 1), /only a claimed chunk writes/);
-  assert.throws(() => land(receiver, 1, [PAGES]), /a page lies in its region/);
+  assert.throws(() => deliverChunk(receiver, 1, [PAGES]), /a page lies in its region/);
   receiver.markWritten(1);
   assert.throws(() => receiver.markWritten(1), /written only once/);
   const sender = credited();

@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url';
 import { gunzipSync } from 'node:zlib';
 import { type QemuStreamAccount, qemuRoundTrip } from '../../src/native.ts';
 
-const FOLDER = 'test/native/qemu-streams';
+const DIRECTORY = 'test/native/qemu-streams';
 const PIECES = [1, 7, 4096, 65_537];
 
 interface Scripts {
@@ -16,7 +16,7 @@ interface Scripts {
 }
 
 function kept(name: string): Uint8Array {
-  return gunzipSync(readFileSync(join(FOLDER, name)));
+  return gunzipSync(readFileSync(join(DIRECTORY, name)));
 }
 
 /**
@@ -35,7 +35,7 @@ function roundTrip(bytes: Uint8Array, pieces: readonly number[] = PIECES): QemuS
 }
 
 test('captured QEMU migration streams are parsed and re-serialized byte for byte, however the input is split', () => {
-  for (const name of readdirSync(FOLDER)) roundTrip(kept(name));
+  for (const name of readdirSync(DIRECTORY)) roundTrip(kept(name));
 });
 
 test('the parser reads all RAM records, and leaves only the device state after them unparsed', () => {

@@ -14,9 +14,9 @@ function compile(...args: readonly string[]): void {
 }
 
 test('without the rdma-core headers the RDMA code still compiles, and its error names the packages to install', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-without-verbs-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-without-verbs-'));
   try {
-    const program = join(folder, 'bench');
+    const program = join(directory, 'bench');
     const sources = readdirSync(join(checkout, 'native/rdma')).filter((name) =>
       name.endsWith('.cc'),
     );
@@ -27,6 +27,6 @@ test('without the rdma-core headers the RDMA code still compiles, and its error 
     assert.equal(status, 1);
     assert.match(stderr, /built without RDMA: apt-get install libibverbs-dev librdmacm-dev/);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 });

@@ -29,8 +29,8 @@ const factsOf = ({ machine }: LoggedVm, self: string) => ({
   machine,
   lastImageEpoch: () => 0,
 });
-const define = (log: LoggedVm, said: VmSpec, host = 'a') =>
-  definitionOf(VM, said, factsOf(log, host));
+const define = (log: LoggedVm, submittedSpec: VmSpec, host = 'a') =>
+  definitionOf(VM, submittedSpec, factsOf(log, host));
 const boot = (log: LoggedVm, definition: Definition, host: string) =>
   bootSpec(VM, definition, host, factsOf(log, host)) as QemuSpec;
 const drive = (log: LoggedVm, definition: Definition, host: string) =>

@@ -19,9 +19,9 @@ const CROWDED: Problem = {
   vms: [1, 2, 3, 4, 5, 6, 7, 8].map((need) => {
     return { host: need === 1 ? 1 : 0, needs: [need], moveCost: need, allowed: null, service: 0 };
   }),
-  ties: [{ type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), most: 1 }],
+  affinities: [{ type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), most: 1 }],
   balances: [],
-  moveCosts: { perVm: 1, perService: 0, between: null },
+  migrationCosts: { perVm: 1, perService: 0, between: null },
 };
 
 test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 placements', async () => {
@@ -29,7 +29,7 @@ test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 p
   let cost = evaluator.cost;
   for (let placement = 0; placement < 4 ** 8; placement += 1) {
     for (const vm of CROWDED.vms.keys()) evaluator.move(vm, (placement >> (2 * vm)) & 3);
-    if (evaluator.broken === 0) cost = Math.min(cost, evaluator.cost);
+    if (evaluator.violationCount === 0) cost = Math.min(cost, evaluator.cost);
   }
   const proof = await solveWithHighs(linearModel(CROWDED), 600);
   assert.equal(proof?.isProven && Math.round(proof.cost), cost);

@@ -17,7 +17,7 @@ const vmsOf = (...sizes: readonly number[]) => ({ vms: sizes.map((gib) => vm(`v$
 async function solved(goal: PlanGoal, group: Cluster) {
   const searched = plan(goal, group) ?? assert.fail();
   const task = exactTask(goal, group, searched) ?? assert.fail();
-  const best = task.conclude((await solveWithHighs(task.model, 600)) ?? assert.fail());
+  const best = task.toPlan((await solveWithHighs(task.model, 600)) ?? assert.fail());
   const moved = [searched, best].map(({ steps }) =>
     steps
       .map((step) => step.vm)

@@ -5,10 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { FENCING } from '../../src/actors/options/vm-settings.ts';
-import { readStartTicks } from '../../src/hypervisors/process-fence.ts';
+import { readStartTicks } from '../../src/hypervisors/process-control.ts';
 import { monitorDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
-import { accept } from '../../src/util/input/form.ts';
-import { promised } from '../../src/util/promised.ts';
+import { validateInput } from '../../src/util/input/validator.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-fencing-'));
@@ -23,12 +23,12 @@ function deviceWith(statusCode: number) {
 }
 
 function run(...command: readonly string[]): Promise<void> {
-  return promised((done) => runFencingCommand(command, 'b', done));
+  return toPromise((done) => runFencingCommand(command, 'b', done));
 }
 
 test('a fencing command must be an argument list with a program and the @HOST@ placeholder', () => {
-  for (const said of ['off @HOST@', ['true'], ['', '@HOST@']])
-    assert.equal(FENCING.command.read(said), null);
+  for (const input of ['off @HOST@', ['true'], ['', '@HOST@']])
+    assert.equal(FENCING.command.read(input), null);
 });
 
 test('a fencing command succeeds only with exit status 0', async () => {
@@ -39,7 +39,7 @@ test('a fencing command succeeds only with exit status 0', async () => {
 });
 
 test('a fencing command that is killed at its timeout counts as failed', async () => {
-  const killed = promised<void>((done) => runFencingCommand(['sleep', '600'], 'b', done)());
+  const killed = toPromise<void>((done) => runFencingCommand(['sleep', '600'], 'b', done)());
   await assert.rejects(killed, /sleep timed out/);
 });
 
@@ -65,14 +65,14 @@ test("a fencing command's child processes end when the agent is killed", async (
 
 test('a fence agent gets its options on standard input, and must confirm a power-off', async () => {
   const device = deviceWith(2);
-  await promised((done) => monitorDevice(device, done));
-  await promised((done) => powerOff(device, done));
+  await toPromise((done) => monitorDevice(device, done));
+  await toPromise((done) => powerOff(device, done));
   const calls = ['monitor', 'off', 'status'].map(
     (action) => `0 password=hunter2 lanplus=1 action=${action}\n`,
   );
   assert.equal(readFileSync(`${device.agent}.calls`, 'utf8'), calls.join(''));
   await assert.rejects(
-    promised((done) => powerOff(deviceWith(0), done)),
+    toPromise((done) => powerOff(deviceWith(0), done)),
     /not confirmed off: .* password=\*\*\* /,
   );
 });
@@ -86,7 +86,7 @@ test('fence agent options that set an action or are malformed are refused, witho
     { agent: '' },
     { plug: 1.1 },
   ]) {
-    assert.throws(() => accept(FENCING.hosts, 'hosts', { a: { ...device, ...flaw } }), {
+    assert.throws(() => validateInput(FENCING.hosts, 'hosts', { a: { ...device, ...flaw } }), {
       message: 'hosts is not valid',
     });
   }

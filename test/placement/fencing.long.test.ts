@@ -15,8 +15,8 @@ test('the VM of a dead host restarts once the fencing command succeeds, and not 
   const cluster = await startCluster({
     nodes: ['a', 'b', 'c', 'd'],
     settings: { group: { consensus: 'pbft' }, link: { streams: 1 }, log: { level: 'error' } },
-    settingsOf: (folder) => ({
-      fencing: { command: ['sh', '-c', SCRIPT, join(folder, '@HOST@')], afterMs: 0 },
+    settingsOf: (directory) => ({
+      fencing: { command: ['sh', '-c', SCRIPT, join(directory, '@HOST@')], afterMs: 0 },
     }),
   });
   t.after(cluster.stop);

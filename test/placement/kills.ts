@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import { ended } from '../../bench/placement/agents.ts';
+import { waitForPlanEnd } from '../../bench/placement/agents.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { cleanedUp } from '../../src/lab/interruption.ts';
 import type { Plan } from '../../src/ports/placement.ts';
@@ -66,7 +66,7 @@ async function run(cluster: DemoCluster, seed: number): Promise<string> {
   const running = seen.filter(({ state }) => state === 'running').map(({ vm }) => vm);
   assert.equal(new Set(running).size, running.length, 'no VM runs twice');
   await Promise.all((staysDown ? [planner] : [planner, 'b']).map(cluster.restart));
-  const plan = await ended(client, id);
+  const plan = await waitForPlanEnd(client, id);
   if (staysDown) await cluster.restart('b');
   await ready(cluster);
   await auditAndReturn(cluster, census, plan);
@@ -77,7 +77,7 @@ async function run(cluster: DemoCluster, seed: number): Promise<string> {
 async function auditAndReturn(
   cluster: DemoCluster,
   census: MemoryCensus,
-  { moves }: Plan,
+  { moves: migrations }: Plan,
 ): Promise<void> {
   const settled = await until(
     async () => {
@@ -88,7 +88,7 @@ async function auditAndReturn(
     'one running copy of each VM, and no other copy',
     PATIENTLY,
   ).catch(async () => assert.fail(`the copies are ${JSON.stringify(await copies(census))}`));
-  for (const { vm, from, to, state, problem } of moves) {
+  for (const { vm, from, to, state, problem } of migrations) {
     const copy = settled.find((each) => each.vm === vm);
     assert.ok(
       copy && (state === 'moved' || problem !== null),

@@ -6,12 +6,12 @@ import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import {
-  foldedRun,
+  compactRun,
   forEachDifference,
   listDigests,
-  listedRun,
-  pagesIn,
+  perPageRun,
   takeRun,
+  totalPageCount,
 } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../src/protocols/migration/types.ts';
 
@@ -21,7 +21,7 @@ const digest = fc.constantFrom(0n, 1n, 1n << 56n);
 const bytesOf = (digests: readonly bigint[]): Uint8Array =>
   new Uint8Array(BigUint64Array.from(digests).buffer);
 const run: fc.Arbitrary<DigestRun> = fc.oneof(
-  fc.array(digest, { minLength: 1 }).map((digests) => listedRun(bytesOf(digests))),
+  fc.array(digest, { minLength: 1 }).map((digests) => perPageRun(bytesOf(digests))),
   fc.record({
     pageCount: fc.integer({ min: 1, max: 20 }),
     bytes: digest.map((one) => bytesOf([one])),
@@ -29,7 +29,7 @@ const run: fc.Arbitrary<DigestRun> = fc.oneof(
 );
 const memory: fc.Arbitrary<Digests> = fc.array(run, { minLength: PAGES }).map((runs) => {
   const taken: DigestRun[] = [];
-  while (pagesIn(taken) < PAGES) taken.push(takeRun(runs, PAGES - pagesIn(taken)));
+  while (totalPageCount(taken) < PAGES) taken.push(takeRun(runs, PAGES - totalPageCount(taken)));
   return taken;
 });
 const listOf = (digests: Digests): readonly bigint[] => [
@@ -42,7 +42,7 @@ test('comparing run-length digests finds the same pages as comparing the expande
       const found: [number, bigint | undefined][] = [];
       forEachDifference(left, right, (index, pageCount, bytes) => {
         for (let at = 0; at < pageCount; at += 1)
-          found.push([index + at, listOf([listedRun(bytes)])[0]]);
+          found.push([index + at, listOf([perPageRun(bytes)])[0]]);
       });
       const others = listOf(right);
       assert.deepEqual(
@@ -66,14 +66,14 @@ test('run-length digests are unchanged by encoding and decoding', () => {
 
 test("a disk's digests are collapsed into one run only if all of them are equal", () => {
   const equal = bytesOf(Array.from({ length: 100 }, () => 7n));
-  assert.deepEqual(encodeDigests([foldedRun(equal)]), {
+  assert.deepEqual(encodeDigests([compactRun(equal)]), {
     digests: bytesOf([7n]),
     equalPages: 100,
     runs: [],
   });
   for (const at of [0, 401, 799]) {
     const digests = equal.with(at, 9);
-    assert.deepEqual(encodeDigests([foldedRun(digests)]), { digests, runs: [] });
+    assert.deepEqual(encodeDigests([compactRun(digests)]), { digests, runs: [] });
   }
 });
 

@@ -2,9 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { NO_TRANSFER } from '../../src/actors/migration/progress.ts';
-import { Confidence } from '../../src/protocols/forecast/confidence.ts';
-import { evenly, moveMs, timeLeftMs } from '../../src/protocols/forecast/duration.ts';
-import { HORIZON, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
+import { ConfidenceEstimator } from '../../src/protocols/forecast/confidence.ts';
+import {
+  estimateMigrationMs,
+  steadyDirtyModel,
+  timeLeftMs,
+} from '../../src/protocols/forecast/duration.ts';
+import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { MigrationMeter } from '../../src/protocols/forecast/migration-meter.ts';
 import { Ar1 } from '../../src/protocols/forecast/predictors.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
@@ -18,7 +22,7 @@ test('a steady link is forecast at its rate, and an oscillating one at its mean'
   assert.equal(Math.round(steady.forecast()?.bytesPerSec ?? 0), 80 * MB);
   const swinging = new Ar1();
   for (let sample = 0; sample < 60; sample += 1) swinging.add(sample % 2 === 0 ? 40 : 60);
-  assert.ok(Math.abs((swinging.mean(HORIZON) ?? 0) - 50) < 2);
+  assert.ok(Math.abs((swinging.mean(HORIZON_SAMPLES) ?? 0) - 50) < 2);
 });
 
 test("after a link's rate falls to a quarter, the forecast closes half of the gap within three samples", () => {
@@ -31,7 +35,7 @@ test("after a link's rate falls to a quarter, the forecast closes half of the ga
 test('a confidence interval is null at first, and then covers the requested share of the samples', () => {
   for (const wanted of [0.8, 0.9]) {
     const chance = seededStream(7);
-    const confidence = new Confidence(wanted);
+    const confidence = new ConfidenceEstimator(wanted);
     assert.equal(confidence.interval(1), null);
     let [inside, known] = [0, 0];
     for (let step = 0; step < 5_000; step += 1) {
@@ -43,7 +47,7 @@ test('a confidence interval is null at first, and then covers the requested shar
         known += 1;
         if (actual >= interval.low && actual <= interval.high) inside += 1;
       }
-      confidence.learn(1, actual);
+      confidence.recordOutcome(1, actual);
     }
     assert.ok(known > 4_980);
     assert.ok(Math.abs(inside / known - wanted) < 0.02, `${inside / known}`);
@@ -59,8 +63,13 @@ test('the predicted duration of a migration lies within the bounds for an idle a
   });
   const property = fc.property(amounts, ({ bytes, bytesPerSec, share, maxDowntimeMs }) => {
     const dirty = share * bytesPerSec;
-    const dirtied = evenly(dirty, bytes);
-    const lasts = moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs });
+    const dirtied = steadyDirtyModel(dirty, bytes);
+    const lasts = estimateMigrationMs({
+      bytes,
+      bytesPerSec,
+      dirtiedBytesAfter: dirtied,
+      maxDowntimeMs,
+    });
     const bounds = timeLeftMs(bytes, bytesPerSec, dirty);
     // A guest that writes nearly as fast as the link may not converge within forty rounds.
     if (lasts === null) return assert.ok(share > 0.8);
@@ -70,11 +79,22 @@ test('the predicted duration of a migration lies within the bounds for an idle a
 });
 
 test('a migration is predicted to converge with a small hot set, but not if all memory is dirtied that fast', () => {
-  const move = { bytes: 1000 * MB, bytesPerSec: 100 * MB, maxDowntimeMs: 300 };
+  const migration = { bytes: 1000 * MB, bytesPerSec: 100 * MB, maxDowntimeMs: 300 };
   // The guest writes at twice the link's rate, but only to 20 MB, which can be sent during the
   // downtime.
-  assert.equal(Math.round(moveMs({ ...move, dirtied: evenly(200 * MB, 20 * MB) }) ?? 0), 10_200);
-  assert.equal(moveMs({ ...move, dirtied: evenly(200 * MB, 1000 * MB) }), null);
+  assert.equal(
+    Math.round(
+      estimateMigrationMs({
+        ...migration,
+        dirtiedBytesAfter: steadyDirtyModel(200 * MB, 20 * MB),
+      }) ?? 0,
+    ),
+    10_200,
+  );
+  assert.equal(
+    estimateMigrationMs({ ...migration, dirtiedBytesAfter: steadyDirtyModel(200 * MB, 1000 * MB) }),
+    null,
+  );
 });
 
 test("three consecutive outliers reset a link's forecast to the new rate, and a single outlier does not", () => {

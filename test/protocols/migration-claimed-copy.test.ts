@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DestinationMachine } from '../../src/protocols/migration/destination.ts';
 import { type SourceInput, SourceMachine } from '../../src/protocols/migration/source.ts';
-import type { MigrationMessage, MigrationTerms } from '../../src/protocols/migration/types.ts';
+import type { MigrationMessage, MigrationParameters } from '../../src/protocols/migration/types.ts';
 import { claimRefusal } from '../../src/protocols/ownership/claim.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../src/util/errors.ts';
 import { GONE, REFERENCE } from './migration-world/migration-script.ts';
@@ -29,9 +29,19 @@ function failure(code: ErrorCode): SourceInput {
 }
 
 function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
-  const terms = { ...NAME, memoryBytes: 4096, pageBytes: 4096, maxDowntimeMs: 1 } as MigrationTerms;
+  const parameters = {
+    ...NAME,
+    memoryBytes: 4096,
+    pageBytes: 4096,
+    maxDowntimeMs: 1,
+  } as MigrationParameters;
   const facts = { self: 'a', to: 'b', linkIsUp: true, isRestored: true, history, isGone };
-  const source = new SourceMachine({ ...facts, isPostcopy, terms, reference: REFERENCE });
+  const source = new SourceMachine({
+    ...facts,
+    isPostcopy,
+    terms: parameters,
+    reference: REFERENCE,
+  });
   source.step({ type: 'start', nowUs: 0 });
   return source;
 }
@@ -54,13 +64,13 @@ function answerOfRestartedDestination(): MigrationMessage {
 
 test('a destination that no longer runs the VM allows a claim, but does not prove that the VM never ran', () => {
   const restarted = { type: 'message', message: answerOfRestartedDestination() } as const;
-  for (const word of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
-    const { copy } = sourceAfter(COMMITTED, word);
+  for (const answer of [restarted, failure('ERR_DWCP_MIGRATION_UNKNOWN')]) {
+    const { copy } = sourceAfter(COMMITTED, answer);
     assert.equal(
       claimRefusal({ self: 'a', entry, history, from: 'b', answers: () => true, copy }),
       null,
     );
-    assert.equal(sourceAfter(COMMITTED, word, CLAIMED).copy, 'undecided');
+    assert.equal(sourceAfter(COMMITTED, answer, CLAIMED).copy, 'undecided');
   }
 });
 
@@ -116,8 +126,8 @@ test('a destination that restarted during post-copy does not claim to have all m
   destination.step({ type: 'start', nowUs: 0 });
   destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
   const effects = destination.step({ type: 'resumed', outcome: succeeded(REFERENCE), nowUs: 0 });
-  const said = effects.find((effect) => effect.type === 'send')?.message;
-  assert.deepEqual(said, { type: 'resumed', isWhole: false });
+  const sent = effects.find((effect) => effect.type === 'send')?.message;
+  assert.deepEqual(sent, { type: 'resumed', isWhole: false });
 });
 
 test('a restarted destination retries taking over a paused VM a limited number of times', () => {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
-import { assertMoved } from './migration-scenes.ts';
+import { assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
@@ -21,16 +21,20 @@ const disks = [
 const ALL_PAGES = MEMORY_PAGES + 100 + 9000;
 const orders = fc.array(fc.nat(6), { minLength: 100, maxLength: 100 });
 
-function moved(verify: VerifyMode, order: readonly number[], damagedPage?: number): MigrationWorld {
+function runMigration(
+  verify: VerifyMode,
+  order: readonly number[],
+  damagedPage?: number,
+): MigrationWorld {
   const damage = damagedPage === undefined ? {} : { damagedPage };
   const options = { verify, pageCount: MEMORY_PAGES, guestKind: 'qemu', disks, ...damage } as const;
   const world = new MigrationWorld(options);
   for (let step = 0; world.advance(order[step] ?? 0); step += 1) {
-    const isFenced = world.log.settled?.owner === 'a' && world.fencedWasSent;
-    if (verify !== 'strict' || !isFenced) continue;
+    const isFrozen = world.log.settled?.owner === 'a' && world.wasFrozenMessageSent;
+    if (verify !== 'strict' || !isFrozen) continue;
     assert.equal(world.source.comparedPages, MEMORY_PAGES, 'a stopped guest waits for no disk');
   }
-  assertMoved(world);
+  assertMigrated(world);
   return world;
 }
 
@@ -39,7 +43,7 @@ describe('disks that are copied with a migration', () => {
     it(`are verified once the VM runs at the destination (${verify})`, () => {
       fc.assert(
         fc.property(orders, (order) => {
-          assert.deepEqual(moved(verify, order).verification, {
+          assert.deepEqual(runMigration(verify, order).verification, {
             comparedPages: ALL_PAGES,
             differentPages: 0,
             isKeyed: true,
@@ -57,14 +61,14 @@ describe('disks that are copied with a migration', () => {
   }
 
   it('are not verified when verification is off', () => {
-    assert.equal(moved('off', []).verification, null);
+    assert.equal(runMigration('off', []).verification, null);
   });
 
   it('are reported as different when one block differs', () => {
-    const last = moved('strict', [], MEMORY_PAGES + 99).verification;
+    const last = runMigration('strict', [], MEMORY_PAGES + 99).verification;
     const isEqual = (name: string) => last?.disks.find((disk) => disk.name === name)?.isEqual;
     assert.deepEqual([last?.differentPages, isEqual('vda'), isEqual('vdb')], [1, false, true]);
-    const other = moved('after', [], ALL_PAGES - 1).verification;
+    const other = runMigration('after', [], ALL_PAGES - 1).verification;
     assert.deepEqual(other?.disks, [
       { name: 'vda', isEqual: true },
       { name: 'vdb', isEqual: false },

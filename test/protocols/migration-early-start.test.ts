@@ -6,7 +6,7 @@ import {
   DestinationMachine,
 } from '../../src/protocols/migration/destination.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { assertMoved } from './migration-scenes.ts';
+import { assertMigrated } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
@@ -28,7 +28,7 @@ function waiting(): MigrationWorld {
 test('the source sends one round, and pauses the VM only once the destination QEMU has started', () => {
   const world = waiting();
   world.stepDestination(STARTED);
-  assertMoved(settle(world));
+  assertMigrated(settle(world));
 });
 
 test("a link failure that loses the destination's start notification only delays the migration", () => {
@@ -36,7 +36,7 @@ test("a link failure that loses the destination's start notification only delays
   world.linkDown();
   world.stepDestination(STARTED);
   settle(world).linkUp();
-  assertMoved(settle(world));
+  assertMigrated(settle(world));
 });
 
 test("a late refusal leaves the VM running, with the destination's reason", () => {
@@ -56,8 +56,8 @@ test('the migration is aborted if the destination QEMU never starts', () => {
 });
 
 test('a slow destination start is abandoned only once its migration is aborted', () => {
-  const { terms } = waiting();
-  const begin = { type: 'asked', terms } as const;
+  const { terms: parameters } = waiting();
+  const begin = { type: 'asked', terms: parameters } as const;
   const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
   const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
   const progress = { type: 'incomingProgress', slow: { pid: 7 } } as const;

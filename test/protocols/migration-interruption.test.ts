@@ -30,7 +30,7 @@ describe('a link failure before the source reports the VM frozen', () => {
       const held = new Set<string>();
       for (let count = 0; ; count += 1) {
         const world = worldAfter(verify, count);
-        if (world.fencedWasSent || world.settledBy !== null) break;
+        if (world.wasFrozenMessageSent || world.settledBy !== null) break;
         const { phase } = world.source;
         world.linkDown();
         for (let turn = 0; turn < 5; turn += 1) world.advance(0);
@@ -55,8 +55,8 @@ describe('a link failure before the source reports the VM frozen', () => {
     const world = advanceTo('precopy', worldAfter('off', 0));
     world.linkDown();
     const now = world.nowUs;
-    const said = world.source.interruption(now + 12_000_000);
-    assert.equal(said, 'link to b is down for 12 s of 300 s');
+    const description = world.source.describeInterruption(now + 12_000_000);
+    assert.equal(description, 'link to b is down for 12 s of 300 s');
     world.fireTimers();
     while (world.advance(0));
     assert.equal(world.settledBy, 'stayed');
@@ -69,7 +69,7 @@ describe('a link failure before the source reports the VM frozen', () => {
     const world = advanceTo('awaitLoaded', worldAfter('off', 0));
     world.linkDown();
     assert.equal(
-      world.source.interruption(world.nowUs + 100_000),
+      world.source.describeInterruption(world.nowUs + 100_000),
       'link to b is down for 0.1 s of 0.3 s',
     );
   });
@@ -95,31 +95,31 @@ describe("QEMU's return path across a link failure", () => {
   it('delivers each byte once and in order, despite losses and retransmissions', () => {
     const log = new ReturnLog();
     const reader = new ReturnReader();
-    const heard: string[] = [];
+    const received: string[] = [];
     const take = (piece: { offset: number; data: Uint8Array }): void => {
       const data = reader.take(piece);
       assert.ok(data !== null, 'no hole');
-      heard.push(new TextDecoder().decode(data));
+      received.push(new TextDecoder().decode(data));
     };
-    const first = log.say(attestation('one '));
+    const first = log.append(attestation('one '));
     assert.ok(first !== null);
     take(first);
-    log.say(attestation('two '));
-    log.say(attestation('three'));
-    assert.ok(log.taken(reader.takenBytes));
-    for (const piece of log.untaken()) take(piece);
-    for (const piece of log.untaken()) take(piece);
-    assert.equal(heard.join(''), 'one two three');
+    log.append(attestation('two '));
+    log.append(attestation('three'));
+    assert.ok(log.acknowledge(reader.takenBytes));
+    for (const piece of log.unacknowledgedPieces()) take(piece);
+    for (const piece of log.unacknowledgedPieces()) take(piece);
+    assert.equal(received.join(''), 'one two three');
   });
 
   it('rejects a gap, an acknowledgement of unsent bytes, and unbounded output', () => {
     const reader = new ReturnReader();
     assert.equal(reader.take({ offset: 1, data: attestation('x') }), null);
     const log = new ReturnLog();
-    assert.equal(log.taken(1), false);
+    assert.equal(log.acknowledge(1), false);
     const piece = new Uint8Array(65_536);
-    for (let count = 0; count < 16; count += 1) assert.ok(log.say(piece) !== null);
-    assert.equal(log.say(piece), null);
+    for (let count = 0; count < 16; count += 1) assert.ok(log.append(piece) !== null);
+    assert.equal(log.append(piece), null);
   });
 });
 
@@ -142,7 +142,7 @@ describe('a link failure after the source reports the VM frozen', () => {
     const orders = fc.array(fc.nat(6), { minLength: 60, maxLength: 60 });
     const property = fc.property(fc.nat(12), orders, (cutAfter, order) => {
       const world = new MigrationWorld({ verify: 'after', pageCount: 1000 });
-      while (!world.fencedWasSent) world.advance(0);
+      while (!world.wasFrozenMessageSent) world.advance(0);
       for (let step = 0; step < cutAfter; step += 1) world.advance(order[step] ?? 0);
       world.linkDown();
       world.linkUp();

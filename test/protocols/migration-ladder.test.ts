@@ -5,8 +5,8 @@ import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import {
   ConvergenceLadder,
+  type ConvergenceMeasure,
   type LadderDecision,
-  type LadderHelp,
 } from '../../src/protocols/migration/ladder.ts';
 import { LOW_POINT_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
@@ -49,14 +49,14 @@ interface Ending {
   /** The time to send the last remainder at the measured rate. */
   readonly neededMs: number;
   readonly ladder: ConvergenceLadder;
-  readonly helps: readonly LadderHelp[];
+  readonly helps: readonly ConvergenceMeasure[];
 }
 
 const UNSUPPORTED: Outcome<void> = failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'not here'));
 
 function run(trace: Trace): Ending {
   const ladder = new ConvergenceLadder(trace);
-  const helps: LadderHelp[] = [];
+  const helps: ConvergenceMeasure[] = [];
   const left: number[] = [];
   let wire = trace.wireBytesPerSec;
   let speed = 1;
@@ -85,7 +85,7 @@ function run(trace: Trace): Ending {
       const isDone = help.type === 'throttle' ? trace.canThrottle : factor !== null;
       if (help.type !== 'throttle') wire *= factor ?? 1;
       else if (trace.canThrottle) speed = 1 - help.percent / 100;
-      const { next } = ladder.helped(isDone ? succeeded(undefined) : UNSUPPORTED);
+      const { next } = ladder.onMeasureDone(isDone ? succeeded(undefined) : UNSUPPORTED);
       if (next === null) break;
       decision = next;
     }

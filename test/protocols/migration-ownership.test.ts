@@ -13,7 +13,7 @@ import {
 } from './migration-world/migration-world.ts';
 
 const PAGES = 20_000;
-const FENCED = { type: 'fenced', epoch: 2, postcopy: false } as const;
+const FROZEN_MESSAGE = { type: 'fenced', epoch: 2, postcopy: false } as const;
 
 type Step = number | Fault;
 
@@ -169,7 +169,8 @@ describe('a migrating VM', () => {
 
   it('stays frozen at the source for as long as the cluster has no quorum', () => {
     const world = run('after', []);
-    while (!world.fencedWasSent) assert.ok(world.advance(0), 'the migration gets to its fence');
+    while (!world.wasFrozenMessageSent)
+      assert.ok(world.advance(0), 'the migration gets to its fence');
     world.inject('noQuorum');
     world.linkDown();
     for (let hour = 0; hour < 20; hour += 1) {
@@ -278,7 +279,7 @@ describe('the ownership checker catches the planted bug', () => {
   it('of a source that reports the VM frozen before its record is durable', () => {
     const tamper = (effect: SourceEffect): readonly SourceEffect[] => {
       if (effect.type !== 'persist' || effect.token !== 'fence') return [effect];
-      return [{ type: 'send', after: 'fence', message: FENCED }, effect];
+      return [{ type: 'send', after: 'fence', message: FROZEN_MESSAGE }, effect];
     };
     isCaught({ tamper }, /fenced overtook its record/);
   });

@@ -128,10 +128,10 @@ describe('a non-converging VM with post-copy allowed', () => {
   it('reports how to recover if the destination failed before the source saw the commit', () => {
     const world = newWorld();
     while (world.source.phase !== 'fenced') world.advance(0);
-    const { source, terms } = world;
+    const { source, terms: parameters } = world;
     const failure = { type: 'message', message: { type: 'migrationFailed', error: GONE } } as const;
-    const by = { type: 'migrated', migrationId: terms.migrationId };
-    const vm = { owner: 'b', epoch: terms.epoch, migration: null, by };
+    const by = { type: 'migrated', migrationId: parameters.migrationId };
+    const vm = { owner: 'b', epoch: parameters.epoch, migration: null, by };
     const step = (input: object) => source.step({ ...input, nowUs: 0 } as Timed<SourceInput>);
 
     step(failure);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
-import { advanceTo, assertMoved } from './migration-scenes.ts';
+import { advanceTo, assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const PAGES = 20_000;
@@ -12,8 +12,8 @@ function worldIn(phase: string, more = 0, verify: VerifyMode = 'off'): Migration
   return world;
 }
 
-function assertMovedAfter(restarts: number, world: MigrationWorld): void {
-  assertMoved(world);
+function assertMigratedAfterRestarts(restarts: number, world: MigrationWorld): void {
+  assertMigrated(world);
   assert.equal(world.source.restarts, restarts, world.trace.join('\n'));
 }
 
@@ -25,7 +25,7 @@ describe('after an agent crashes during pre-copy', () => {
     assert.equal(world.source.phase, 'precopy', 'the source waits');
     world.linkUp();
     while (world.advance(0));
-    assertMovedAfter(1, world);
+    assertMigratedAfterRestarts(1, world);
     assert.equal(
       world.source.receivedEqualPages,
       Math.ceil(PAGES / 4096),
@@ -40,7 +40,7 @@ describe('after an agent crashes during pre-copy', () => {
     assert.equal(world.guest.copies.source, 'running');
     world.linkUp();
     while (world.advance(0));
-    assertMovedAfter(1, world);
+    assertMigratedAfterRestarts(1, world);
   });
 
   it('all memory is compared at the end, wherever the crash happened', () => {
@@ -49,7 +49,7 @@ describe('after an agent crashes during pre-copy', () => {
       world.inject(crash);
       world.linkUp();
       while (world.advance(0));
-      assertMovedAfter(1, world);
+      assertMigratedAfterRestarts(1, world);
       assert.equal(world.source.comparedPages, PAGES);
     }
   });
@@ -63,7 +63,7 @@ describe('after an agent crashes during pre-copy', () => {
     world.inject('crashDestination');
     world.linkUp();
     while (world.advance(0));
-    assertMovedAfter(2, world);
+    assertMigratedAfterRestarts(2, world);
   });
 
   it('a link failure while pages are compared loses only the pending requests, and the migration completes', () => {
@@ -75,7 +75,7 @@ describe('after an agent crashes during pre-copy', () => {
     while (world.advance(0));
     world.linkUp();
     while (world.advance(0));
-    assertMovedAfter(1, world);
+    assertMigratedAfterRestarts(1, world);
   });
 
   it('a paused VM is resumed once the log confirms that this host owns it', () => {
@@ -86,7 +86,7 @@ describe('after an agent crashes during pre-copy', () => {
     assert.equal(world.guest.copies.source, 'running');
     world.linkUp();
     while (world.advance(0));
-    assertMovedAfter(1, world);
+    assertMigratedAfterRestarts(1, world);
   });
 
   it('the migration aborts without waiting for the destination agent if the VM is already paused', () => {

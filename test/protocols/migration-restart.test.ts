@@ -8,10 +8,10 @@ import {
   type DestinationInput,
   DestinationMachine,
 } from '../../src/protocols/migration/destination.ts';
-import { attemptIn, termsOfAttempt } from '../../src/protocols/migration/page-space.ts';
-import type { MigrationTerms, VerifyMode } from '../../src/protocols/migration/types.ts';
+import { attemptNumberOf, parametersForAttempt } from '../../src/protocols/migration/page-space.ts';
+import type { MigrationParameters, VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError, succeeded } from '../../src/util/errors.ts';
-import { advanceTo, assertMoved } from './migration-scenes.ts';
+import { advanceTo, assertMigrated } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
@@ -21,7 +21,11 @@ function worldIn(phase: string, verify: VerifyMode = 'strict'): MigrationWorld {
   return advanceTo(phase, new MigrationWorld({ verify, pageCount: PAGES, guestKind: 'qemu' }));
 }
 
-const { terms: TERMS } = new MigrationWorld({ verify: 'off', pageCount: PAGES, guestKind: 'qemu' });
+const { terms: PARAMETERS } = new MigrationWorld({
+  verify: 'off',
+  pageCount: PAGES,
+  guestKind: 'qemu',
+});
 const LOST = new DwcpError('ERR_DWCP_GUEST_FAILED', 'the incoming QEMU is gone');
 const READY = {
   type: 'prepared',
@@ -33,7 +37,7 @@ const READY = {
  * messages.
  */
 function receiving(): (input: DestinationInput) => readonly string[] {
-  const begin = { type: 'asked', terms: TERMS } as const;
+  const begin = { type: 'asked', terms: PARAMETERS } as const;
   const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
   const step = (input: DestinationInput): readonly string[] =>
     machine.step({ ...input, nowUs: 0 }).map((effect) => {
@@ -44,9 +48,9 @@ function receiving(): (input: DestinationInput) => readonly string[] {
   return step;
 }
 
-function assertMovedIn(attempts: number, world: MigrationWorld): void {
+function assertMigratedInAttempts(attempts: number, world: MigrationWorld): void {
   const story = world.trace.join('\n');
-  assertMoved(world);
+  assertMigrated(world);
   assert.deepEqual(world.guest.violations, [], story);
   assert.deepEqual(world.attempts, { prepared: attempts, streamed: attempts }, story);
   assert.equal(world.source.comparedPages, PAGES, 'all of it is compared');
@@ -60,7 +64,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     world.inject('crashDestination');
     world.linkUp();
     while (world.advance(0));
-    assertMoved(world);
+    assertMigrated(world);
     assert.deepEqual(world.guest.violations, [], world.trace.join('\n'));
   });
 
@@ -72,7 +76,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
       assert.equal(world.guest.copies.source, 'running', `${phase}: it works on meanwhile`);
       world.linkUp();
       while (world.advance(0));
-      assertMovedIn(2, world);
+      assertMigratedInAttempts(2, world);
     }
   });
 
@@ -84,7 +88,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     assert.equal(world.guest.copies.source, 'running');
     world.linkUp();
     while (world.advance(0));
-    assertMovedIn(2, world);
+    assertMigratedInAttempts(2, world);
     assert.equal(world.source.restarts, 1);
   });
 
@@ -98,7 +102,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     while (world.advance(0));
     world.linkUp();
     while (world.advance(0));
-    assertMovedIn(3, world);
+    assertMigratedInAttempts(3, world);
   });
 
   it('has its migration aborted if only the destination QEMU died and the source lost nothing during the outage', () => {
@@ -107,13 +111,16 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     assert.deepEqual(step({ type: 'incomingFailed', error: LOST }), ['discard']);
     step({ type: 'discarded', outcome: succeeded(undefined) });
     step({ type: 'linkUp', peerRestarted: false });
-    const said = step({ type: 'message', message: { type: 'reattach' } });
-    assert.ok(said.includes('migrationFailed'), `${said}`);
+    const sent = step({ type: 'message', message: { type: 'reattach' } });
+    assert.ok(sent.includes('migrationFailed'), `${sent}`);
   });
 
   it('gets one reply per prepare request, so no stream goes to a destination QEMU that is being discarded', () => {
     const step = receiving();
-    const asks = { type: 'message', message: { type: 'prepareRequest', terms: TERMS } } as const;
+    const asks = {
+      type: 'message',
+      message: { type: 'prepareRequest', terms: PARAMETERS },
+    } as const;
     step({ type: 'linkDown', error: LOST });
     assert.ok(step({ type: 'linkUp', peerRestarted: true }).includes('discard'));
     step(asks);
@@ -129,12 +136,12 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
   });
 
   it('does not wait for the agent once it is paused, nor for longer than for a broken link', () => {
-    const standing = worldIn('awaitLoaded');
-    standing.inject('crashDestination');
-    standing.linkUp();
+    const pausedWorld = worldIn('awaitLoaded');
+    pausedWorld.inject('crashDestination');
+    pausedWorld.linkUp();
     const silent = worldIn('precopy');
     silent.inject('crashDestination');
-    for (const world of [standing, silent]) {
+    for (const world of [pausedWorld, silent]) {
       for (let turn = 0; turn < 3; turn += 1) {
         while (world.advance(0));
         world.fireTimers();
@@ -149,13 +156,16 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
 describe('a destination whose VM fails to resume', () => {
   const OK = succeeded(undefined);
   const by = { type: 'migrated', migrationId: 'm1', from: 'a' } as const;
-  const vm = { vm: TERMS.guestName, owner: 'b', epoch: TERMS.epoch, by, migration: null };
+  const vm = { vm: PARAMETERS.guestName, owner: 'b', epoch: PARAMETERS.epoch, by, migration: null };
 
   it('destroys its copy before it tells the source, which may then resume its own', () => {
     const step = receiving();
     step({ type: 'message', message: { type: 'copied' } });
     step({ type: 'loaded', outcome: OK });
-    step({ type: 'message', message: { type: 'fenced', epoch: TERMS.epoch, postcopy: false } });
+    step({
+      type: 'message',
+      message: { type: 'fenced', epoch: PARAMETERS.epoch, postcopy: false },
+    });
     step({ type: 'stored', token: 'arrival', outcome: OK });
     const committed = succeeded({ ok: true, vm } as const);
     assert.ok(step({ type: 'proposed', token: 'commit', outcome: committed }).includes('resume'));
@@ -168,30 +178,33 @@ describe('a destination whose VM fails to resume', () => {
 
 describe('a memory copy that restarts from the beginning', () => {
   /** The transfer ids at which the destination listens, and to which its reply sends the source. */
-  function secondAttempt(terms: MigrationTerms) {
-    const begin = { type: 'asked', terms } as const;
+  function secondAttempt(parameters: MigrationParameters) {
+    const begin = { type: 'asked', terms: parameters } as const;
     const machine = new DestinationMachine({ migrationId: 'm1', self: 'b', from: 'a', begin });
     const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
     step({ type: 'start' });
     step(READY);
-    step({ type: 'message', message: { type: 'prepareRequest', terms } });
+    step({ type: 'message', message: { type: 'prepareRequest', terms: parameters } });
     const prepare = step({ type: 'discarded', outcome: succeeded(undefined) }).at(-1);
     const [reply] = step(READY).flatMap((each) => (each.type === 'send' ? [each.message] : []));
     assert.ok(prepare?.type === 'prepareIncoming');
     assert.ok(reply?.type === 'prepareReply' && reply.outcome.ok);
-    const sendsTo = termsOfAttempt(terms, attemptIn(reply.outcome.value)).transferId;
+    const sendsTo = parametersForAttempt(
+      parameters,
+      attemptNumberOf(reply.outcome.value),
+    ).transferId;
     return { listensAt: prepare.terms.transferId, sendsTo };
   }
 
   it('gets a transfer id that no chunk of the abandoned copy has', () => {
-    const { listensAt, sendsTo } = secondAttempt({ ...TERMS, digestKey: '00'.repeat(32) });
+    const { listensAt, sendsTo } = secondAttempt({ ...PARAMETERS, digestKey: '00'.repeat(32) });
     assert.equal(sendsTo, listensAt);
-    assert.notEqual(listensAt, TERMS.transferId);
+    assert.notEqual(listensAt, PARAMETERS.transferId);
   });
 
   it('keeps its transfer id for a source of an older release', () => {
-    const { digestKey: _, ...unkeyed } = TERMS;
-    const { transferId } = TERMS;
+    const { digestKey: _, ...unkeyed } = PARAMETERS;
+    const { transferId } = PARAMETERS;
     assert.deepEqual(secondAttempt(unkeyed), { listensAt: transferId, sendsTo: transferId });
   });
 });

@@ -23,7 +23,7 @@ function ending(scanMs: number, sendingMs: number) {
   const ladder = new ConvergenceLadder(LIMITS);
   for (let round = 1; ; round += 1) {
     const { action } = ladder.afterRound(roundOf(round, scanMs, sendingMs));
-    if (action === 'help') ladder.helped(succeeded(undefined));
+    if (action === 'help') ladder.onMeasureDone(succeeded(undefined));
     else if (action !== 'round') return [action, ...ladder.steps];
   }
 }

@@ -7,7 +7,7 @@ export function advanceTo(phase: string, world: MigrationWorld): MigrationWorld 
   return world;
 }
 
-export function assertMoved(world: MigrationWorld): void {
+export function assertMigrated(world: MigrationWorld): void {
   const story = world.trace.join('\n');
   assert.equal(world.settledBy, 'moved', story);
   assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' }, story);

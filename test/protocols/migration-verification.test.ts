@@ -2,26 +2,27 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
-import { listedRun, pagesIn } from '../../src/protocols/migration/digest-runs.ts';
+import { perPageRun, totalPageCount } from '../../src/protocols/migration/digest-runs.ts';
 import {
   DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
 } from '../../src/protocols/migration/types.ts';
 import { succeeded } from '../../src/util/errors.ts';
-import { advanceTo, assertMoved } from './migration-scenes.ts';
+import { advanceTo, assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
 test('the source hashes nothing until it may report that the VM runs', () => {
   const waiting: boolean[] = [];
   const tamper: WorldOptions['tamper'] = (effect, { records }) => {
-    const fence = records.source.get('fence/m1');
-    if (effect.type === 'digests') waiting.push(fence?.kind !== 'fence' || !fence.value.isOutdated);
+    const freezeRecord = records.source.get('fence/m1');
+    if (effect.type === 'digests')
+      waiting.push(freezeRecord?.kind !== 'fence' || !freezeRecord.value.isOutdated);
     return [effect];
   };
   const world = new MigrationWorld({ verify: 'after', pageCount: 64, tamper });
   assert.ok(advanceTo('verifying', world).source.isRecordingOutdated);
   while (world.advance(0));
-  assertMoved(world);
+  assertMigrated(world);
   assert.deepEqual(waiting, [false]);
 });
 
@@ -52,17 +53,17 @@ function verified(dataPages: number, damagedPage: number, isOlder = false): read
         return { ...input, message };
       }
       if (input.type !== 'digests' || !input.outcome.ok) return input;
-      const all = pagesIn(input.outcome.value);
+      const all = totalPageCount(input.outcome.value);
       const data = Math.max(0, Math.min(all, dataPages - input.firstPage));
       const runs = [
-        listedRun(new Uint8Array(data * PAGE_DIGEST_BYTES)),
+        perPageRun(new Uint8Array(data * PAGE_DIGEST_BYTES)),
         { pageCount: all - data, bytes: HOLE },
       ];
       return { ...input, outcome: succeeded(runs.filter(({ pageCount }) => pageCount > 0)) };
     },
   });
   while (world.advance(0));
-  assertMoved(world);
+  assertMigrated(world);
   const { comparedPages, differentPages } = world.verification ?? assert.fail();
   assert.deepEqual([comparedPages, differentPages], [PAGES, 1]);
   assert.match(notes.join('\n'), new RegExp(`first in page ${damagedPage} `));

@@ -95,10 +95,10 @@ test('a stream opens once and succeeds at both ends, whichever messages are lost
 });
 
 test('no peer message makes an unfinished stream succeed, or triggers an assertion failure', () => {
-  const property = fc.property(fc.array(messages), (heard) => {
+  const property = fc.property(fc.array(messages), (received) => {
     const host = new Host('a', 'b');
     host.step({ ...OPEN, end: { ...WRITER, id: 1 } });
-    for (const message of heard) host.step({ type: 'heard', peer: 'b', message });
+    for (const message of received) host.step({ type: 'heard', peer: 'b', message });
     host.step({ type: 'stop' });
     assert.equal(host.results().length, 1 + host.count('read'));
     assert.ok(!host.results().includes('ok'));

@@ -37,9 +37,9 @@ const MEMORIES = [
   { memory: 'shared', backend: 'memory-backend-memfd,share=on', dataPath: 'direct' },
 ];
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-matrix-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
-const [firmware, noise] = [join(folder, 'counter.bin'), join(folder, 'noise.bin')];
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-matrix-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
+const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'noise.bin')];
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 
@@ -49,7 +49,7 @@ for (const { args, size } of RELEASES) {
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {
-        const { receipt, longestGapMs } = await move(qemu, backend, size, mode);
+        const { receipt, longestGapMs } = await migrate(qemu, backend, size, mode);
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
         assert.equal(receipt.memory, dataPath, receipt.memoryReason ?? '');
@@ -60,7 +60,7 @@ for (const { args, size } of RELEASES) {
   }
 }
 
-async function move(qemu: QemuBinary, backend: string, size: string, mode: string) {
+async function migrate(qemu: QemuBinary, backend: string, size: string, mode: string) {
   const args = [
     ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', size, '-nodefaults'],
     ...['-object', `${backend},id=mem0,size=${size}`, '-display', 'none'],

@@ -72,9 +72,9 @@ export class Client {
   }
 
   async runState(): Promise<string> {
-    const said = await this.ask<{ status: string; running: boolean }>('query-status');
-    assert.equal(said.running, said.status === 'running');
-    return said.status;
+    const reply = await this.ask<{ status: string; running: boolean }>('query-status');
+    assert.equal(reply.running, reply.status === 'running');
+    return reply.status;
   }
 
   migration(): Promise<MigrationInfo> {
@@ -85,7 +85,7 @@ export class Client {
     return this.ask('migrate-set-capabilities', capabilities(...names));
   }
 
-  hears(event: string): Promise<void> {
+  waitForEvent(event: string): Promise<void> {
     return this.fixture.until(() => this.events.includes(event), `no event "${event}"`);
   }
 

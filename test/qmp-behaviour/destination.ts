@@ -29,7 +29,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     const { destination } = await (await migrate(open(t))).loaded();
     await destination.ask('cont');
     await destination.ask('migrate', { uri: `unix:${destination.fixture.newPath()}` });
-    await destination.hears('failed');
+    await destination.waitForEvent('failed');
     assert.equal((await destination.migration()).status, 'failed');
     assert.equal(await destination.runState(), 'running');
   });
@@ -74,7 +74,7 @@ export function destinationBehaviour(open: OpenFixture): void {
     const migration = await migrate(open(t), STAYING);
     const { destination } = migration;
     migration.cut();
-    await destination.hears('failed');
+    await destination.waitForEvent('failed');
     assert.match((await destination.migration())['error-desc'] ?? '', /load of migration failed/);
     await destination.ask('cont');
     assert.equal(await destination.runState(), 'inmigrate');
@@ -82,15 +82,15 @@ export function destinationBehaviour(open: OpenFixture): void {
 
   test('a stream with a mismatched x-ignore-shared is refused without notifying the source', async (t) => {
     const migration = await migrate(open(t), { ...STAYING, destination: ['x-ignore-shared'] });
-    await migration.destination.hears('failed');
+    await migration.destination.waitForEvent('failed');
     assert.equal(await migration.destination.runState(), 'inmigrate');
     assert.equal(migration.returned, null);
   });
 
   test('a destination that fails later in the stream sends an error in SHUT, which fails the source', async (t) => {
     const migration = await migrate(open(t), { ...STAYING, source: ['postcopy-ram'] });
-    await migration.destination.hears('failed');
-    await migration.source.hears('failed');
+    await migration.destination.waitForEvent('failed');
+    await migration.source.waitForEvent('failed');
     assert.equal(migration.returned?.failure, 1);
   });
 }

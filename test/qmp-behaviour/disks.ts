@@ -11,7 +11,7 @@ export function diskBehaviour(open: OpenFixture): void {
   test('a destination that has loaded does not lock the disk, so the source can resume', async (t) => {
     const { source, destination } = await (await migrate(open(t), { vm })).loaded();
     await source.ask('migrate_cancel');
-    await source.hears('RESUME');
+    await source.waitForEvent('RESUME');
     await destination.refuses('cont', {}, /lock/);
     assert.equal(await destination.runState(), 'paused');
     await source.kill();

@@ -62,8 +62,8 @@ export class Migration {
       this.#relay(socket, fixture.connect(this.#incomingPath)),
     );
     await this.source.ask('migrate', { uri: `unix:${path}` });
-    await this.source.hears('active');
-    await this.destination.hears('active');
+    await this.source.waitForEvent('active');
+    await this.destination.waitForEvent('active');
     return this;
   }
 
@@ -73,12 +73,12 @@ export class Migration {
    */
   async loaded(): Promise<this> {
     await this.source.fixture.until(() => this.returned?.loaded === true, 'no SHUT came');
-    await this.destination.hears('completed');
+    await this.destination.waitForEvent('completed');
     return this;
   }
 
   passShut(): void {
-    this.#sockets[0]?.write(this.#returnPath.letGo());
+    this.#sockets[0]?.write(this.#returnPath.releaseLoadedMessage());
   }
 
   cut(): void {

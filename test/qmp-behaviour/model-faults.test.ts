@@ -72,7 +72,7 @@ test('a simulated operator pauses a VM and resumes it later', async () => {
   const history = run.fixture.guests.world.log.vm('vm');
   await run.provoke(source, 'announce-self');
   await run.fixture.until(() => history.isPausedByOperator, 'nobody pauses the VM');
-  await source.hears('RESUME');
+  await source.waitForEvent('RESUME');
   assert.deepEqual(source.events, ['setup', 'active', 'STOP', 'RESUME']);
   assert.equal(history.isPausedByOperator, false);
 });
@@ -94,7 +94,7 @@ async function inPostcopy(fixture: ModelFixture): Promise<Migration> {
   await migration.destination.ask('cont');
   migration.passShut();
   await migration.source.ask('migrate-start-postcopy');
-  await migration.destination.hears('RESUME');
+  await migration.destination.waitForEvent('RESUME');
   return migration;
 }
 
@@ -110,7 +110,7 @@ test('in post-copy the guest runs while its pages arrive, and hangs when they st
   assert.ok(counterAfter(50_000) > source.counter);
   migration.cut();
   assert.equal(counterAfter(SECOND_US), counterAfter(SECOND_US));
-  assert.equal(new GuestWrites(fixture.guests.world.log).look(), null);
+  assert.equal(new GuestWrites(fixture.guests.world.log).check(), null);
 });
 
 test('the model detects a page that post-copy delivers with the wrong content', async () => {
@@ -118,7 +118,7 @@ test('the model detects a page that post-copy delivers with the wrong content', 
   await inPostcopy(fixture);
   const [, destination] = fixture.qemus as [SimQemu, SimQemu];
   assert.ok(destination.missingPages.has(63));
-  destination.landPage(63, null);
-  const finding = new GuestWrites(fixture.guests.world.log).look();
+  destination.writeReceivedPage(63, null);
+  const finding = new GuestWrites(fixture.guests.world.log).check();
   assert.match(finding?.message ?? '', /another page 63/);
 });

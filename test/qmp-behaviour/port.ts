@@ -67,7 +67,7 @@ export function portBehaviour(open: OpenFixture): void {
     destination.process.detach();
     await source.ask('stop');
     migration.passShut();
-    await source.hears('completed');
+    await source.waitForEvent('completed');
     const next = destination.successor();
     assert.equal((await next.migration()).status, 'completed');
     assert.deepEqual(next.events, []);
@@ -76,7 +76,7 @@ export function portBehaviour(open: OpenFixture): void {
   test('the pause cause survives an agent restart, and is "stopped" until one is recorded', async (t) => {
     const qemu = await launch(open(t));
     assert.equal(qemu.process.pauseCause(), 'stopped');
-    qemu.process.notePauseCause('moving');
+    qemu.process.recordPauseCause('moving');
     qemu.process.detach();
     assert.equal(qemu.successor().process.pauseCause(), 'moving');
   });

@@ -30,8 +30,8 @@ export function postcopyBehaviour(open: OpenFixture): void {
     await destination.ask('cont');
     migration.passShut();
     await source.ask('migrate-start-postcopy');
-    await source.hears('postcopy-active');
-    await destination.hears('RESUME');
+    await source.waitForEvent('postcopy-active');
+    await destination.waitForEvent('RESUME');
   }
 
   test('post-copy starts only in a migration, and not with x-ignore-shared', async (t) => {
@@ -55,7 +55,7 @@ export function postcopyBehaviour(open: OpenFixture): void {
     await destination.enable('auto-converge');
     await source.ask('migrate-set-parameters', { 'max-postcopy-bandwidth': 0 });
     await source.reaches('postmigrate');
-    await destination.hears('completed');
+    await destination.waitForEvent('completed');
     assert.deepEqual(source.events, [...SWITCHED, 'completed']);
     assert.deepEqual(destination.events, [
       'setup',
@@ -72,8 +72,8 @@ export function postcopyBehaviour(open: OpenFixture): void {
     const { source, destination } = migration;
     await switchOver(migration);
     migration.cut();
-    await source.hears('postcopy-paused');
-    await destination.hears('postcopy-paused');
+    await source.waitForEvent('postcopy-paused');
+    await destination.waitForEvent('postcopy-paused');
     await source.refuses('cont', {}, /not finalized/);
     await source.refuses('migrate_cancel', {}, /cannot cancel/);
     assert.deepEqual(source.events, [...SWITCHED, 'postcopy-paused']);
@@ -99,7 +99,7 @@ export function postcopyBehaviour(open: OpenFixture): void {
     await destination.ask('cont');
     const unlimited = { 'max-bandwidth': 0, 'downtime-limit': UNLIMITED_DOWNTIME_MS };
     await source.ask('migrate-set-parameters', unlimited);
-    await source.hears('device');
+    await source.waitForEvent('device');
     await source.ask('migrate-start-postcopy');
     await migration.loaded();
     assert.equal(await destination.runState(), 'paused');

@@ -28,7 +28,7 @@ export function runStateBehaviour(open: OpenFixture): void {
   test('a guest may ignore the power button', async (t) => {
     const qemu = await boot(open(t), { ignoresPowerButton: true });
     await qemu.ask('system_powerdown');
-    await qemu.hears('POWERDOWN');
+    await qemu.waitForEvent('POWERDOWN');
     for (let turn = 0; turn < 100; turn += 1) assert.equal(await qemu.runState(), 'running');
   });
 

@@ -43,7 +43,7 @@ export function sourceBehaviour(open: OpenFixture): void {
   test('a source QEMU that loses its return path resumes its VM on its own', async (t) => {
     const migration = await (await migrate(open(t))).loaded();
     migration.cut();
-    await migration.source.hears('RESUME');
+    await migration.source.waitForEvent('RESUME');
     assert.deepEqual(migration.source.events, [...SWITCHED, 'failed', 'RESUME']);
   });
 
@@ -56,7 +56,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     await destination.ask('cont');
     assert.deepEqual(source.events, SWITCHED);
     source.process.thaw();
-    await source.hears('RESUME');
+    await source.waitForEvent('RESUME');
   });
 
   test('a stop command after the switchover does not prevent the source QEMU from resuming its VM', async (t) => {
@@ -64,7 +64,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     await migration.source.ask('stop');
     assert.equal(await migration.source.runState(), 'finish-migrate');
     migration.cut();
-    await migration.source.hears('RESUME');
+    await migration.source.waitForEvent('RESUME');
   });
 
   test('a VM that was paused before the switchover is paused again after a failure', async (t) => {
@@ -81,7 +81,7 @@ export function sourceBehaviour(open: OpenFixture): void {
   test('a cancel after the switchover resumes the VM, and may end as a failure', async (t) => {
     const { source } = await (await migrate(open(t))).loaded();
     await source.ask('migrate_cancel');
-    await source.hears('RESUME');
+    await source.waitForEvent('RESUME');
     assert.deepEqual(source.events.slice(0, SWITCHED.length), SWITCHED);
     assert.match(await endOfCancel(source), /cancelling RESUME cancelled$|failed RESUME$/);
   });
@@ -105,7 +105,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     const migration = await migrate(open(t), SLOW);
     const { source } = migration;
     migration.cut();
-    await source.hears('failed');
+    await source.waitForEvent('failed');
     assert.equal(await source.runState(), 'running');
     assert.deepEqual(source.events, ['setup', 'active', 'failed']);
   });
@@ -115,7 +115,7 @@ export function sourceBehaviour(open: OpenFixture): void {
     const source = await boot(fixture);
     await source.enable('events');
     await source.ask('migrate', { uri: `unix:${fixture.newPath()}` });
-    await source.hears('failed');
+    await source.waitForEvent('failed');
     assert.deepEqual(source.events, ['setup', 'failed']);
     assert.match((await source.migration())['error-desc'] ?? '', /Failed to connect/);
   });

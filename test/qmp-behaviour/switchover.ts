@@ -12,7 +12,7 @@ export function switchoverBehaviour(open: OpenFixture): void {
   test('pause-before-switchover holds the devices back until migrate-continue', async (t) => {
     const migration = await migrate(open(t), { source: ['pause-before-switchover'] });
     const { source, destination } = migration;
-    await source.hears('pre-switchover');
+    await source.waitForEvent('pre-switchover');
     assert.equal(await source.runState(), 'finish-migrate');
     assert.equal(await destination.runState(), 'inmigrate');
     await source.ask('migrate-continue', CONTINUE);
@@ -23,21 +23,21 @@ export function switchoverBehaviour(open: OpenFixture): void {
 
   test('a cancel in pre-switchover resumes the VM', async (t) => {
     const { source } = await migrate(open(t), { source: ['pause-before-switchover'] });
-    await source.hears('pre-switchover');
+    await source.waitForEvent('pre-switchover');
     await source.ask('migrate_cancel');
-    await source.hears('cancelled');
+    await source.waitForEvent('cancelled');
     assert.deepEqual(source.events, [...WAITING, 'cancelling', 'RESUME', 'cancelled']);
   });
 
   test('a stream that breaks in pre-switchover is noticed only after migrate-continue', async (t) => {
     const migration = await migrate(open(t), { source: ['pause-before-switchover'] });
     const { source, destination } = migration;
-    await source.hears('pre-switchover');
+    await source.waitForEvent('pre-switchover');
     migration.cut();
     await destination.hasExited();
     assert.equal((await source.migration()).status, 'pre-switchover');
     await source.ask('migrate-continue', CONTINUE);
-    await source.hears('RESUME');
+    await source.waitForEvent('RESUME');
     assert.deepEqual(source.events, [...WAITING, 'device', 'failed', 'RESUME']);
   });
 

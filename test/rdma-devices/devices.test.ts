@@ -8,9 +8,15 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { rdmaPorts } from '../../src/native.ts';
 import { NO_RDMA } from '../rdma/device.ts';
-import { DirectTransfer, upgraded } from '../rdma/direct-transfer.ts';
 import { step, stepUntil } from '../rdma/steps.ts';
-import { assertEqualMemory, dialJoined, MIB, move, pairUp } from '../transports/bulk-pair.ts';
+import { upgraded, ZeroCopyTransfer } from '../rdma/zero-copy-transfer.ts';
+import {
+  assertEqualMemory,
+  dialJoined,
+  MIB,
+  pairUp,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 
 const run = promisify(execFile);
@@ -90,7 +96,7 @@ test("when an RDMA device's port goes down, its data in flight is resent over th
     await dialJoined(dialling, source, port, '10.6.0.2', '10.6.0.1');
     await until(() => source.counters().rdma.streams === 1);
     step(source);
-    const moving = move(pair, 8 * MIB);
+    const transfer = transferPages(pair, 8 * MIB);
     await stepUntil(source, () => source.counters().rdma.writtenBytes >= MIB);
     await cut('busy');
     // The queue pair is still the only stream, so the next chunk is certain to be lost.
@@ -102,7 +108,7 @@ test("when an RDMA device's port goes down, its data in flight is resent over th
     // No device has this address.
     await dialJoined(dialling, source, port, '127.0.0.1');
     source.setMaxBandwidth(0);
-    assertEqualMemory(await moving);
+    assertEqualMemory(await transfer);
     const { streams, rdma, chunksReinjected } = source.counters();
     assert.deepEqual([streams, rdma.streams], [1, 0]);
     assert.ok(chunksReinjected > 0, 'nothing was under way');
@@ -141,12 +147,12 @@ test('a zero-copy transfer continues over TCP when its RDMA device is removed', 
 }, async () => {
   const device = { name: 'rxe3', network: 'direct', address: '10.10.0.1' };
   await add(device);
-  const pair = await pairUp({ ...UNDIALLED, direct: true });
+  const pair = await pairUp({ ...UNDIALLED, rdmaZeroCopy: true });
   const dial = () => dialJoined(pair.dialling, pair.source, pair.port, device.address);
   try {
     for (let index = 0; index < 2; index += 1) await dial();
     await upgraded(pair, 2);
-    const transfer = DirectTransfer.open(pair, 16 * MIB);
+    const transfer = ZeroCopyTransfer.open(pair, 16 * MIB);
     await until(() => pair.source.counters().rdma.directStreams === 2);
     step(pair.source);
     const sent = transfer.send();
@@ -181,7 +187,7 @@ test('a transfer whose RDMA device is removed falls back to TCP, reports why, an
     // Add the second device now, because none can be added while another is being removed.
     await add(second);
     step(pair.source);
-    const moving = move(pair, 8 * MIB);
+    const transfer = transferPages(pair, 8 * MIB);
     await stepUntil(pair.source, () => pair.source.counters().chunksSent > 8);
     pair.source.setMaxBandwidth(HELD_BYTES_PER_SEC);
     // The deletion finishes only when the device is no longer open, which is after this test.
@@ -189,7 +195,7 @@ test('a transfer whose RDMA device is removed falls back to TCP, reports why, an
     await until(() => pair.source.counters().streams === 0);
     const overTcp = await dial(first);
     pair.source.setMaxBandwidth(0);
-    assertEqualMemory(await moving);
+    assertEqualMemory(await transfer);
     const { streams, rdma } = pair.source.counters();
     assert.deepEqual([streams, rdma.streams], [1, 0]);
     console.log(`removed: ${rdma.fallback}`);
@@ -202,7 +208,7 @@ test('a transfer whose RDMA device is removed falls back to TCP, reports why, an
     // Close the TCP stream, which could otherwise take every chunk while the queue pair's thread
     // waits for a CPU.
     overTcp.close();
-    assertEqualMemory(await move(pair, 8 * MIB, () => {}, 43));
+    assertEqualMemory(await transferPages(pair, 8 * MIB, () => {}, 43));
     assert.ok(pair.source.counters().rdma.writtenBytes > rdma.writtenBytes);
   } finally {
     pair.close();

@@ -7,11 +7,17 @@ import { createPageSet, createRegion, fillRegion } from '../../src/native.ts';
 import type { BulkDialOptions, BulkStream } from '../../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
-import { assertEqualMemory, MIB, move, pairUp, someKeys } from '../transports/bulk-pair.ts';
+import {
+  assertEqualMemory,
+  MIB,
+  pairUp,
+  someKeys,
+  transferPages,
+} from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS } from './device.ts';
-import { upgraded } from './direct-transfer.ts';
 import { step, stepUntil } from './steps.ts';
+import { upgraded } from './zero-copy-transfer.ts';
 
 const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
@@ -22,7 +28,7 @@ test('encrypted chunks arrive bit-exact over queue pairs, and none is sent in pl
   const pair = await pairUp({ streams: 2, host, rdma: 'require', keys: someKeys() });
   try {
     await upgraded(pair, 2);
-    assertEqualMemory(await move(pair, 8 * MIB));
+    assertEqualMemory(await transferPages(pair, 8 * MIB));
     const { keyBits, rdma, framesForged } = pair.source.counters();
     assert.equal(keyBits, 128);
     assert.equal(rdma.streams, 2);
@@ -38,13 +44,13 @@ test('chunks in flight on a closed queue pair are resent over the remaining or l
   const pair = await pairUp({ streams: 2, host, rdma: 'require', chunkBytes: 65_536 });
   try {
     step(pair.source);
-    const moving = move(pair, 8 * MIB);
+    const transfer = transferPages(pair, 8 * MIB);
     await stepUntil(pair.source, () => pair.source.counters().chunksSent >= 8);
     // Close the listener's ends. The dialler notices through its NIC or its socket.
     for (const stream of pair.accepted) stream.close();
     await pair.redial();
     pair.source.setMaxBandwidth(0);
-    assertEqualMemory(await moving);
+    assertEqualMemory(await transfer);
     assert.ok(pair.source.counters().rdma.streams > 0);
   } finally {
     pair.close();
@@ -60,11 +66,11 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
   });
   const transport = createNativeBulkTransport({ threads: 2 });
   try {
-    const [said] = (await once(peer.stdout, 'data')) as [Buffer];
+    const [output] = (await once(peer.stdout, 'data')) as [Buffer];
     const link = transport.openLink({ peer: 'b', windowBytes: 2 ** 24, chunkBytes: 2 ** 18 });
     link.setRdma('require', '');
     const ended: (DwcpError | null)[] = [];
-    for (let index = 0; index < 2; index += 1) join(transport.dial(dialOf(Number(said))), ended);
+    for (let index = 0; index < 2; index += 1) join(transport.dial(dialOf(Number(output))), ended);
     function join(stream: BulkStream, into: (DwcpError | null)[]): void {
       stream.subscribe((event) => {
         if (event.type === 'challenge') stream.sendJoin(event.challenge);
@@ -101,7 +107,7 @@ test('64 queue pairs of one link share their pinned memory, and all carry data',
   try {
     // A queue pair is set up after its stream has joined.
     await until(() => pair.source.counters().rdma.streams === 64);
-    assertEqualMemory(await move(pair, 8 * MIB));
+    assertEqualMemory(await transferPages(pair, 8 * MIB));
     assert.equal(pair.source.counters().rdma.streams, 64);
     assert.ok(pair.source.lanes().lanes.filter((lane) => lane.ackedBytes > 0).length > 8);
   } finally {

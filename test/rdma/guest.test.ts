@@ -49,7 +49,7 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     streams: 2,
     host: RDMA_ADDRESS ?? '',
     rdma: 'require',
-    direct: true,
+    rdmaZeroCopy: true,
   });
   try {
     const guest = await memoryGuest({
@@ -92,8 +92,10 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     await until(() => pair.source.counters().rdma.directStreams === 0);
     const sent = listDigests(await ask<Digests>((done) => outgoing.digests(0, PAGES, done)));
     const moved = await ask<Guest>((done) => incoming.resume(done));
-    const landed = listDigests(await ask<Digests>((done) => incoming.digests(0, PAGES, done)));
-    assert.ok(Buffer.from(sent).equals(landed), 'what landed is what was sent');
+    const receivedDigests = listDigests(
+      await ask<Digests>((done) => incoming.digests(0, PAGES, done)),
+    );
+    assert.ok(Buffer.from(sent).equals(receivedDigests), 'what landed is what was sent');
     const before = await report(moved);
     await new Promise((resolve) => setTimeout(resolve, 500));
     let after = await report(moved);

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, readSync } from 'node:fs';
 import { test } from 'node:test';
-import { allThreadsStopped, freeze } from '../../src/hypervisors/process-fence.ts';
+import { allThreadsStopped, freeze } from '../../src/hypervisors/process-control.ts';
 import {
   bestTracking,
   createPageSet,
@@ -12,7 +12,7 @@ import {
   fillRegion,
   probeWriteTracking,
 } from '../../src/native.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import {
   changedPages,
   dirtyTrackerConformance,
@@ -44,7 +44,7 @@ test(
   { timeout },
   () =>
     withTrackedGuest('soft-dirty', async ({ guest, region, tracker }) => {
-      await promised<void>((done) => guest.pause(done));
+      await toPromise<void>((done) => guest.pause(done));
       const pageCount = region.sizeBytes / region.pageBytes;
       await scanned(tracker, createPageSet(pageCount));
       const unmapped = unmappedPages(guest.process.pid, Number(guest.process.address), pageCount);
@@ -68,10 +68,10 @@ test('a scan leaves a stopped process stopped and a running one running', { time
     const found = createPageSet(region.sizeBytes / region.pageBytes);
     await scanned(tracker, found);
     const operations = async () =>
-      (await promised<{ operations: number } | null>((done) => guest.workload(done)))?.operations;
+      (await toPromise<{ operations: number } | null>((done) => guest.workload(done)))?.operations;
     const before = (await operations()) ?? 0;
     while (((await operations()) ?? 0) === before);
-    await promised<void>((done) => freeze(guest.reference, done));
+    await toPromise<void>((done) => freeze(guest.reference, done));
     await scanned(tracker, found);
     assert.ok(allThreadsStopped(guest.reference), 'what was frozen runs after a scan');
     found.clear();

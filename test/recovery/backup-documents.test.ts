@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import type { Saved } from '../../src/actors/recovery/backup-file.ts';
+import type { BackupContent } from '../../src/actors/recovery/backup-file.ts';
 import { outcomeOf } from '../../src/util/errors.ts';
 import { decodeBackup, encodeBackup } from './backup-text.ts';
 
@@ -12,7 +12,7 @@ const CORRUPT = { code: 'ERR_DWCP_CORRUPT' };
 
 /** The checksum is right, as anybody can compute it. */
 function fileOf(documents: unknown): string {
-  return encodeBackup({ ...EMPTY, documents } as Saved);
+  return encodeBackup({ ...EMPTY, documents } as BackupContent);
 }
 
 function many(length: number, json: string): unknown[] {

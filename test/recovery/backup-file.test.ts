@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { portable } from '../../src/actors/recovery/backup-file.ts';
+import { portableDefinition } from '../../src/actors/recovery/backup-file.ts';
 import { readText } from '../../src/cli/files.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
@@ -33,9 +33,9 @@ it("a backup records the disk that a VM has migrated to, and that disk's host", 
   const entry = { vm: 'vm1', by: { type: 'registered' }, migration: null } as const;
   const run = (host: string, epoch: number, file: string): void => {
     const by = { type: 'migrated', migrationId: 'm', from: 'a' } as const;
-    machine.histories.ownerChanged({ ...entry, owner: host, epoch, ...(epoch > 1 && { by }) });
+    machine.histories.onOwnerChanged({ ...entry, owner: host, epoch, ...(epoch > 1 && { by }) });
     const images = [{ drive: 'vda', file, format: 'raw', backingFiles: [], isShared: false }];
-    machine.histories.ran({ type: 'ran', vm: 'vm1', epoch, host, images });
+    machine.histories.recordRun({ type: 'ran', vm: 'vm1', epoch, host, images });
   };
   run('a', 1, '/old.raw');
   run('b', 2, '/new.raw');
@@ -44,7 +44,7 @@ it("a backup records the disk that a VM has migrated to, and that disk's host", 
     spec: { kind: 'qemu', args, sharedDisks: [], localDisks: ['/old.raw'] },
     images: { host: 'a', epoch: 0 },
   } as const;
-  const saved = portable('vm1', defined, { self: 'c', machine, lastImageEpoch: () => 0 });
+  const saved = portableDefinition('vm1', defined, { self: 'c', machine, lastImageEpoch: () => 0 });
   assert.deepEqual(saved.images, { host: 'b', epoch: 2 });
   assert.match(saved.spec.kind === 'qemu' ? saved.spec.args.join() : '', /file=\/new\.raw/);
 });

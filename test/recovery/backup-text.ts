@@ -10,11 +10,11 @@ const TOOLS: file.BackupTools = {
   clock: { nowUs: () => 0, wallMs: () => 0, setTimer: () => assert.fail('no time passes') },
 };
 
-export function encodeBackup(content: file.Saved): string {
+export function encodeBackup(content: file.BackupContent): string {
   return atOnce(file.encodeBackup(content, TOOLS)).join('');
 }
 
-export function decodeBackup(text: string): file.Saved {
+export function decodeBackup(text: string): file.BackupContent {
   return atOnce(file.decodeBackup([text], TOOLS));
 }
 

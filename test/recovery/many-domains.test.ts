@@ -5,14 +5,14 @@ import { AppliedLog } from '../../src/actors/consensus/applied-log.ts';
 import { Shelf } from '../../src/actors/consensus/shelf.ts';
 import { DEFINITIONS, type Definition } from '../../src/actors/definitions/definition.ts';
 import { Drains } from '../../src/actors/placement/drains.ts';
-import { type BackupParts, Backups } from '../../src/actors/recovery/backups.ts';
-import { type DomainParts, HostDomains } from '../../src/actors/vms/domains/domains.ts';
+import { type BackupDependencies, Backups } from '../../src/actors/recovery/backups.ts';
+import { type DomainDependencies, HostDomains } from '../../src/actors/vms/domains/domains.ts';
 import { domainFacts } from '../../src/protocols/libvirt/definition.ts';
 import { quotaBytes } from '../../src/protocols/ownership/quota.ts';
 import { nonceOf } from '../../src/protocols/ownership/upgrade.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { inSlices, type Work } from '../../src/util/slices.ts';
 import { runPlainSteps } from '../../src/util/steps.ts';
 
@@ -30,7 +30,7 @@ function domain(at: number, sizeBytes = 8_192): Definition {
 class Host {
   readonly applied = new AppliedLog({ initialVoters: ['a'] }, () => {});
   readonly machine = this.applied.machine;
-  readonly parts: BackupParts;
+  readonly dependencies: BackupDependencies;
   readonly definitions: Shelf<Definition>;
   readonly backups: Backups;
   readonly domains: HostDomains;
@@ -45,7 +45,7 @@ class Host {
       const timer = setImmediate(fire);
       return { cancel: () => clearImmediate(timer) };
     };
-    this.parts = {
+    this.dependencies = {
       self: 'a',
       applied,
       ownership: {
@@ -58,15 +58,15 @@ class Host {
       olderHosts: () => [],
       lastImageEpoch: () => 0,
     };
-    this.definitions = new Shelf(this.parts, DEFINITIONS);
-    this.backups = new Backups(this.parts);
+    this.definitions = new Shelf(this.dependencies, DEFINITIONS);
+    this.backups = new Backups(this.dependencies);
     const { definitions } = this;
-    const parts = { definitions, ports: {}, ownership: machine };
-    this.domains = new HostDomains(parts as unknown as DomainParts);
+    const dependencies = { definitions, ports: {}, ownership: machine };
+    this.domains = new HostDomains(dependencies as unknown as DomainDependencies);
   }
 
   put(at: number, definition = domain(at)): Promise<void> {
-    return promised((done) => this.definitions.put(`vm-${at}`, definition, done));
+    return toPromise((done) => this.definitions.put(`vm-${at}`, definition, done));
   }
 
   async putMany(count: number, sizeBytes?: number): Promise<void> {
@@ -76,15 +76,15 @@ class Host {
   }
 
   run<T>(work: Work<T>): Promise<T> {
-    return promised((done) => runPlainSteps(inSlices(this.parts.clock, work), done));
+    return toPromise((done) => runPlainSteps(inSlices(this.dependencies.clock, work), done));
   }
 
   async restoreFrom(other: Host): Promise<number> {
-    const { parts } = await promised<{ parts: readonly string[] }>((done) =>
+    const { parts: dependencies } = await toPromise<{ parts: readonly string[] }>((done) =>
       other.backups.takeInParts(done),
     );
-    const { restored } = await promised<{ restored: readonly string[] }>((done) =>
-      this.backups.restore(parts, null, done),
+    const { restored } = await toPromise<{ restored: readonly string[] }>((done) =>
+      this.backups.restore(dependencies, null, done),
     );
     return restored.length;
   }
@@ -131,9 +131,9 @@ test('each revision of a domain definition is parsed only once, even by several 
   for (const [, { spec }] of all) {
     Object.defineProperty(spec, 'xml', { get: () => assert.fail('its XML is read again') });
   }
-  assert.equal(new Shelf(host.parts, DEFINITIONS).all().size, 20);
+  assert.equal(new Shelf(host.dependencies, DEFINITIONS).all().size, 20);
   assert.equal(counts.chars, 0);
-  await promised((done) => new Drains(host.parts).drain('a', done));
+  await toPromise((done) => new Drains(host.dependencies).drain('a', done));
   assert.equal(host.domains.all(), all);
 
   await host.put(7, domain(70, 0));
@@ -161,7 +161,7 @@ test('a cluster whose state is full rejects new VMs, but still allows maintenanc
   const [old, host] = [new Host('a'), new Host('b')];
   const refused = { code: 'ERR_DWCP_LIMIT', message: /limit of VM definitions and rules, 64 MiB$/ };
   await assert.rejects(old.putMany(1_000, 120_000), refused);
-  await promised((done) => old.definitions.catchUp(done));
+  await toPromise((done) => old.definitions.catchUp(done));
   assert.ok(old.machine.documents.sizeBytes <= quotaBytes('operator', 'raft'));
   await assert.rejects(async () => {
     for (let at = 1_000; ; at += 1) await old.put(at, domain(at, 0));
@@ -170,11 +170,11 @@ test('a cluster whose state is full rejects new VMs, but still allows maintenanc
   const { spec } = domain(0, 130_000);
   assert.equal(spec.kind, 'libvirt');
   const edit = { type: 'putDomain', domain: { spec, autostart: false } } as const;
-  await promised((done: Completion<unknown>) => old.domains.perform('vm-0', edit, done));
+  await toPromise((done: Completion<unknown>) => old.domains.perform('vm-0', edit, done));
   assert.equal(await host.restoreFrom(old), old.definitions.all().size);
 
-  const roomBytes = quotaBytes('restore', 'raft') - host.machine.documents.sizeBytes;
-  host.machine.documents.overwrite('filler', 'x'.repeat(roomBytes));
-  await promised((done) => new Drains(host.parts).drain('a', done));
-  await promised((done) => host.backups.confirm(['vm-0'], done));
+  const availableBytes = quotaBytes('restore', 'raft') - host.machine.documents.sizeBytes;
+  host.machine.documents.overwrite('filler', 'x'.repeat(availableBytes));
+  await toPromise((done) => new Drains(host.dependencies).drain('a', done));
+  await toPromise((done) => host.backups.confirm(['vm-0'], done));
 });

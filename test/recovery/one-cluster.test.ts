@@ -4,10 +4,14 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { allowNewCluster, joinInstead, rememberPeers } from '../../src/actors/assembly/founder.ts';
+import {
+  allowNewCluster,
+  optionsToJoinFormerPeers,
+  storePeers,
+} from '../../src/actors/assembly/founder.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
-import { areSiblings } from '../../src/protocols/consensus/introduction.ts';
+import { areSiblingClusters } from '../../src/protocols/consensus/introduction.ts';
 import { foreignCopyVerdict } from '../../src/protocols/ownership/custody.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 
@@ -26,17 +30,21 @@ test('a host that bootstrapped a cluster alone joins instead of bootstrapping ag
   const formerPeers = [{ id: 'b', host: '192.0.2.2', port: 7000 }];
   const log = { machine: new OwnershipMachine({ initialVoters: ['a', 'b'] }), hostListeners: [] };
   const group = { voters: [], join: true };
-  assert.deepEqual(await joinInstead(options), {});
-  rememberPeers(options, { log, peers: { list: () => formerPeers } } as unknown as SpawnedNode);
-  assert.deepEqual(await joinInstead(options), { formerPeers, group });
+  assert.deepEqual(await optionsToJoinFormerPeers(options), {});
+  storePeers(options, { log, peers: { list: () => formerPeers } } as unknown as SpawnedNode);
+  assert.deepEqual(await optionsToJoinFormerPeers(options), { formerPeers, group });
   const moved = { ...options, dataDir: join(dataDir, 'other') };
   const listen = { host: '', port: 7000 };
-  assert.deepEqual(await joinInstead({ ...moved, listen }), { formerPeers, group });
-  assert.deepEqual(await joinInstead(moved), {}, 'a host without a fixed port is a new one');
+  assert.deepEqual(await optionsToJoinFormerPeers({ ...moved, listen }), { formerPeers, group });
+  assert.deepEqual(
+    await optionsToJoinFormerPeers(moved),
+    {},
+    'a host without a fixed port is a new one',
+  );
   writeFileSync(`${identity.certFile}.peers`, '{');
-  assert.deepEqual(await joinInstead(options), { formerPeers: [], group });
+  assert.deepEqual(await optionsToJoinFormerPeers(options), { formerPeers: [], group });
   allowNewCluster(options);
-  assert.deepEqual(await joinInstead(options), {});
+  assert.deepEqual(await optionsToJoinFormerPeers(options), {});
 });
 
 test('separate recoveries of one cluster are recognized as siblings, after any number of recoveries', () => {
@@ -47,7 +55,7 @@ test('separate recoveries of one cluster are recognized as siblings, after any n
     starts: [],
   });
   const siblings = ['o', 'oa', 'oab', 'oabc', 'oad', 'oe', 'oef', 'x', 'xy'].filter((line) =>
-    areSiblings(cluster('oab'), cluster(line)),
+    areSiblingClusters(cluster('oab'), cluster(line)),
   );
   assert.deepEqual(siblings, ['oad', 'oe', 'oef']);
 });

@@ -8,10 +8,18 @@ import { recover } from '../../src/protocols/recovery/plan.ts';
 import { absentHosts, isRecovered } from '../../src/protocols/recovery/record.ts';
 import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
 import type { Survivor } from '../../src/protocols/recovery/survivors.ts';
-import { doubted, refusalOfUnconfirmed } from '../../src/protocols/recovery/unconfirmed.ts';
+import {
+  markAsUnconfirmed,
+  refusalOfUnconfirmed,
+} from '../../src/protocols/recovery/unconfirmed.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd', 'e'];
-const TERMS = { identity: 'b'.repeat(32), why: 'a test', atMs: 1, doubt: doubted };
+const PARAMETERS = {
+  identity: 'b'.repeat(32),
+  why: 'a test',
+  atMs: 1,
+  markUnconfirmed: markAsUnconfirmed,
+};
 const ON_DISK = JSON.stringify({ spec: { kind: 'qemu', sharedDisks: ['/san/vm'] } });
 
 function logOf(...commands: readonly OwnershipCommand[]): OwnershipMachine {
@@ -33,26 +41,26 @@ function survivor(host: string, known: Partial<Survivor> = {}): Survivor {
 
 const startOn = (host: string) => ({ type: 'register', vm: 'vm', host }) as const;
 const copy = (epoch: number, isFrozen = false) => ({ copies: [{ vm: 'vm', epoch, isFrozen }] });
-const MOVE = { vm: 'vm', epoch: 1, migrationId: 'm' };
+const MIGRATION = { vm: 'vm', epoch: 1, migrationId: 'm' };
 const A_TO_C: readonly OwnershipCommand[] = [
   startOn('a'),
-  { type: 'prepare', ...MOVE, from: 'a', to: 'c' },
-  { type: 'commit', ...MOVE, host: 'c' },
+  { type: 'prepare', ...MIGRATION, from: 'a', to: 'c' },
+  { type: 'commit', ...MIGRATION, host: 'c' },
 ];
 
 function fate(machine: OwnershipMachine, ...survivors: readonly Survivor[]): string {
-  const [vm] = recover(machine, survivors, TERMS).vms;
+  const [vm] = recover(machine, survivors, PARAMETERS).vms;
   return `${vm?.state} ${machine.get('vm')?.owner}`;
 }
 
 it('a recovery plan keeps VMs assigned to absent hosts, with a new cluster identity and a far higher epoch', () => {
   const machine = logOf(startOn('c'));
-  recover(machine, [survivor('a'), survivor('b')], TERMS);
+  recover(machine, [survivor('a'), survivor('b')], PARAMETERS);
   const next = new OwnershipMachine({ initialVoters: HOSTS });
   next.beginEra(machine.encode());
   assert.equal(next.get('vm')?.owner, 'c');
   assert.ok((next.get('vm')?.epoch ?? 0) > 1_000_000);
-  assert.deepEqual([next.upgrade.identity, next.charter.era.number], [TERMS.identity, 2]);
+  assert.deepEqual([next.upgrade.identity, next.eraVoting.era.number], [PARAMETERS.identity, 2]);
   assert.deepEqual(next.hosts.voters(), ['a', 'b']);
   assert.deepEqual(absentHosts(next), ['c', 'd', 'e']);
   assert.match(refusalOfUnconfirmed('vm', next)?.hint ?? '', /dwcp vm confirm vm --is-off/);
@@ -70,7 +78,7 @@ it("a recovery plan trusts a running VM process over a log that lacks the migrat
 it('a recovery plan distrusts the recorded disk of a VM whose migration commit was lost, until its host reports', () => {
   const unreportedOn = (...commands: readonly OwnershipCommand[]) => {
     const machine = logOf(...commands);
-    recover(machine, [survivor('c', copy(2))], TERMS);
+    recover(machine, [survivor('c', copy(2))], PARAMETERS);
     return machine.histories.get('vm')?.unreportedOn;
   };
   assert.equal(unreportedOn(...A_TO_C.slice(0, -1)), 'c');
@@ -98,7 +106,7 @@ it("a recovery plan frees a surviving host's VM only if that host knows that the
 
 it('a recovery plan counts a reinstalled host as absent', () => {
   const empty = survivor('b', { directoryId: 'new', lastTerm: 0, lastIndex: 0, appliedIndex: 0 });
-  assert.deepEqual(recover(logOf(), [survivor('a'), empty], TERMS).survivors, ['a']);
+  assert.deepEqual(recover(logOf(), [survivor('a'), empty], PARAMETERS).survivors, ['a']);
 });
 
 it('recovery is refused if there is a quorum, another host has a longer log, or an absent host is alive', () => {

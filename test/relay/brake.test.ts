@@ -14,14 +14,14 @@ const ROUND_BYTES = 1e9;
 /** Bytes per millisecond. */
 const [LINK, OFFERED] = [12_500, 100_000];
 const NEVER = -1;
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-brake-'));
-const program = join(folder, 'brake-trace');
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-brake-'));
+const program = join(directory, 'brake-trace');
 
 before(() => {
   const args = ['-std=c++17', '-Inative', 'test/relay/brake-trace.cc', '-o', program];
   execFileSync('g++', args, { cwd: checkout });
 });
-after(() => rmSync(folder, { recursive: true }));
+after(() => rmSync(directory, { recursive: true }));
 
 function trace(stopMs: number, roundBytes = ROUND_BYTES): readonly number[] {
   const args = [roundBytes, LINK, OFFERED, stopMs].map(String);

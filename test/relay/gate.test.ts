@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
-import { type AskAgent, gated } from '../../src/actors/relay/gate.ts';
-import type { LocalConnection, Place } from '../../src/ports/local-sockets.ts';
+import { type AskAgent, withOwnershipCheck } from '../../src/actors/relay/gate.ts';
+import type { LocalConnection, SocketAddress } from '../../src/ports/local-sockets.ts';
 import { createLocalSockets } from '../../src/transports/local-sockets.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { all, startPair } from './pair.ts';
 
@@ -18,7 +18,7 @@ const [LOADED, OPENING_PONG, POSTCOPY_PONG] = [
 ];
 
 /** Starts a fake QEMU: a process with QEMU's arguments that echoes what it receives. */
-async function startQemu(t: TestContext, ...flags: readonly string[]): Promise<Place> {
+async function startQemu(t: TestContext, ...flags: readonly string[]): Promise<SocketAddress> {
   const qemu = spawn(process.execPath, [
     '-e',
     LISTEN,
@@ -40,7 +40,9 @@ test("the relay's ownership gate refuses a VM of another host, and any VM while 
   const place = await startQemu(t);
   const sockets = createLocalSockets({ cache: null, uid: null, onStranger: () => {} });
   const dial = async (ask: AskAgent): Promise<void> =>
-    (await promised<LocalConnection>((done) => gated(sockets, ask).dial(place, done))).close();
+    (
+      await toPromise<LocalConnection>((done) => withOwnershipCheck(sockets, ask).dial(place, done))
+    ).close();
 
   await dial(agent('vm2', 'there'));
   await dial(agent('vm1', 'here'));
@@ -68,8 +70,8 @@ for (const [encode, flags] of [
     );
     const commits = async (pong: string, ownerAtCommit: string): Promise<boolean> => {
       owners = ['here', ownerAtCommit];
-      const heard = await all(pair.dial().end(pong + LOADED, 'hex'));
-      const isLoaded = heard.toString('hex').endsWith(LOADED);
+      const received = await all(pair.dial().end(pong + LOADED, 'hex'));
+      const isLoaded = received.toString('hex').endsWith(LOADED);
       assert.equal((await pair.ended()).reason === null, isLoaded);
       // The reset of the transfer can overtake the reason on its way to the first relay.
       const isRefusal = (reason: unknown) => /assigns vm1 to there/.test(`${reason}`);

@@ -9,7 +9,7 @@ import type { RelayLine } from '../../bench/libvirt/relay-host.ts';
 import type { AskAgent } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
-import type { Place } from '../../src/ports/local-sockets.ts';
+import type { SocketAddress } from '../../src/ports/local-sockets.ts';
 import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
 import { until } from '../util/until.ts';
 
@@ -32,13 +32,13 @@ export async function startPair(
   t: TestContext,
   serve: (socket: Socket) => unknown,
   settings: Partial<RelaySettings> = {},
-  gated?: { readonly gate: AskAgent; readonly qemu: Place },
+  gated?: { readonly gate: AskAgent; readonly qemu: SocketAddress },
 ): Promise<Pair> {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-relay-'));
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-relay-'));
   const [here, there, refused] = [
-    join(folder, 'here'),
-    join(folder, 'there'),
-    join(folder, 'refused'),
+    join(directory, 'here'),
+    join(directory, 'there'),
+    join(directory, 'refused'),
   ];
   const sockets: Socket[] = [];
   const kept = (socket: Socket): Socket => {
@@ -66,7 +66,7 @@ export async function startPair(
         : count(fields, message),
     accept: [target],
     gate: gated?.gate ?? null,
-    cache: { dir: join(folder, 'cache'), maxBytes: 2 ** 26 },
+    cache: { dir: join(directory, 'cache'), maxBytes: 2 ** 26 },
     peers: [{ id: 'a', address: { ...listen, port: 1 } }],
   });
   const first = await startRelay({
@@ -79,14 +79,14 @@ export async function startPair(
     peers: [{ id: 'b', address: { ...listen, port: second.ports.controlPort } }],
     forwards: [
       { from: { path: here }, peer: 'b', to: target },
-      { from: { path: refused }, peer: 'b', to: { path: join(folder, 'elsewhere') } },
+      { from: { path: refused }, peer: 'b', to: { path: join(directory, 'elsewhere') } },
     ],
   });
   t.after(async () => {
     await Promise.all([first.stop(), second.stop()]);
     for (const socket of sockets) socket.destroy();
     server.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   await until(() => links >= 2, 'the link stands', { withinMs: 300_000 });
   return {

@@ -46,9 +46,9 @@ describe('two relays', () => {
 
   test('forward streams recorded from real QEMUs, both complete and truncated', async (t) => {
     const pair = await startPair(t, digester);
-    const folder = join(checkout, 'test/native/qemu-streams');
-    for (const name of readdirSync(folder)) {
-      const stream = gunzipSync(readFileSync(join(folder, name)));
+    const directory = join(checkout, 'test/native/qemu-streams');
+    for (const name of readdirSync(directory)) {
+      const stream = gunzipSync(readFileSync(join(directory, name)));
       await carry(pair, stream);
       await carry(pair, stream.subarray(0, stream.length >> 1));
     }

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { createLocalSockets } from '../../src/transports/local-sockets.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 const [QEMU_UID, STRANGER_UID] = [64_055, 65_534];
 
@@ -18,7 +18,7 @@ test("a relay's port accepts root and QEMU's user, and refuses any other user", 
     uid: QEMU_UID,
     onStranger: (_, uid) => seen.push(`refused ${uid}`),
   });
-  const listener = await promised<{ close(): void }>((done) => {
+  const listener = await toPromise<{ close(): void }>((done) => {
     sockets.listen(
       place,
       (connection) => {

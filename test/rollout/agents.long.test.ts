@@ -12,13 +12,13 @@ import type { FlagStatus, RolloutOrder } from '../../src/ports/rollout.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';
 
 const flag = 'encoding-v3';
-const terms = { soakMs: 15_000, minMoves: 5, tolerancePercent: 200 };
+const parameters = { soakMs: 15_000, minMoves: 5, tolerancePercent: 200 };
 
 class Group {
   readonly world: World;
   readonly #flags = new Map<SimHost, NodeFlags>();
   readonly #agents: SimAgents;
-  #moves = 0;
+  #migrationCount = 0;
 
   constructor(hosts = ['a', 'b', 'c']) {
     this.world = new World({ seed: 1, plan: calmPlan, hosts, clients: [] });
@@ -38,7 +38,7 @@ class Group {
       epoch: 1,
     });
     this.pass(1);
-    this.order({ type: 'start', flag, terms });
+    this.order({ type: 'start', flag, terms: parameters });
     this.pass(0.1);
   }
 
@@ -71,21 +71,23 @@ class Group {
   /** Five moves from each host; `bytesPerSecIfOn` is the planted slowdown. */
   circle(bytesPerSecIfOn = 0): void {
     for (let left = 15; left > 0; left -= 1) {
-      const from = this.world.hostAt(this.#moves);
-      this.#moves += 1;
+      const from = this.world.hostAt(this.#migrationCount);
+      this.#migrationCount += 1;
       const maxBandwidth = this.status(from).value ? bytesPerSecIfOn : 0;
       const options = {
-        to: this.world.hostAt(this.#moves).name,
+        to: this.world.hostAt(this.#migrationCount).name,
         maxBandwidth,
         maxDowntimeMs: 10_000,
       };
-      const move = {
+      const migration = {
         guestName: 'vm',
-        migrationId: `m${this.#moves}`,
-        transferId: this.#moves,
+        migrationId: `m${this.#migrationCount}`,
+        transferId: this.#migrationCount,
         options,
       };
-      this.#ask((done) => this.#agents.node(from)?.actor.tell({ type: 'migrate', ...move, done }));
+      this.#ask((done) =>
+        this.#agents.node(from)?.actor.tell({ type: 'migrate', ...migration, done }),
+      );
       this.pass(0.05);
     }
   }

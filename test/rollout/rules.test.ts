@@ -13,20 +13,20 @@ import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
 import type { FlagRule } from '../../src/ports/rollout.ts';
 import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
 import { evaluate } from '../../src/protocols/rollout/evaluation.ts';
-import { DEFAULT_TERMS, obey } from '../../src/protocols/rollout/orders.ts';
+import { applyOrder, DEFAULT_PARAMETERS } from '../../src/protocols/rollout/orders.ts';
 import {
+  type MigrationObservation,
   type Rollout,
-  type SeenMigration,
-  withMoves,
+  withMigrations,
 } from '../../src/protocols/rollout/rollout.ts';
-import { judge } from '../../src/protocols/rollout/verdict.ts';
+import { evaluateStep } from '../../src/protocols/rollout/verdict.ts';
 import { OpenCalls } from '../../src/util/open-calls.ts';
 import { seededStream } from '../../src/util/seeded-stream.ts';
 
 const flag = 'encoding-v3';
 
 function started(): Rollout {
-  const outcome = obey(null, {
+  const outcome = applyOrder(null, {
     order: { type: 'start', flag },
     operator: 'ann',
     hosts: ['a', 'b'],
@@ -36,7 +36,11 @@ function started(): Rollout {
 }
 
 /** Builds migrations whose durations vary by 10% in either direction. */
-function movesOf(count: number, factor: number, failures = 0): readonly SeenMigration[] {
+function fakeMigrations(
+  count: number,
+  factor: number,
+  failures = 0,
+): readonly MigrationObservation[] {
   const random = seededStream(1);
   return Array.from({ length: count }).flatMap((_, at) => {
     const ms = 900 + random.below(200);
@@ -78,15 +82,15 @@ test('a roll-out verdict needs more migrations the closer the result is to the t
     [30, 0.5, 6, 'bad'],
     [30, 1, 30, 'bad'],
   ] as const) {
-    const verdict = judge(movesOf(count, factor, failures), DEFAULT_TERMS);
+    const verdict = evaluateStep(fakeMigrations(count, factor, failures), DEFAULT_PARAMETERS);
     assert.equal(verdict.outcome, outcome, verdict.reason);
   }
 });
 
 test('a valid roll-out is read from the log completely, and an invalid one is rejected', () => {
-  const rollout = withMoves(
-    { ...started(), terms: { ...DEFAULT_TERMS, tolerancePercent: 0 } },
-    movesOf(300, 1, 2),
+  const rollout = withMigrations(
+    { ...started(), terms: { ...DEFAULT_PARAMETERS, tolerancePercent: 0 } },
+    fakeMigrations(300, 1, 2),
   );
   assert.equal(rollout.moves.length, 500);
   assert.deepEqual(ROLLOUTS.schema.parse(JSON.parse(JSON.stringify(rollout))), rollout);
@@ -109,10 +113,10 @@ test('a forecast is used only while the prediction flag is on', () => {
 
 test('the flags file is reloaded, and an invalid file leaves the flags unchanged', (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-flags-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const file = join(folder, 'flags.yaml');
-  const flags = new NodeFlags('a').face(new OpenCalls());
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-flags-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'flags.yaml');
+  const flags = new NodeFlags('a').createFacade(new OpenCalls());
   const complaints: string[] = [];
   const follow = () =>
     followFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));

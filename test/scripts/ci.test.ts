@@ -15,12 +15,12 @@ import { dirname, join, parse } from 'node:path';
 import { after, test } from 'node:test';
 import { checkout } from '../../src/lab/checkout.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
-after(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-ci-'));
+after(() => rmSync(directory, { recursive: true }));
 
 /** Creates a checkout with the real CI script and test runner, plus these files. */
 function checkoutWith(files: Readonly<Record<string, string>>): string {
-  const root = mkdtempSync(join(folder, 'checkout-'));
+  const root = mkdtempSync(join(directory, 'checkout-'));
   for (const path of [
     '.ci',
     'scripts/test.mjs',
@@ -66,31 +66,31 @@ function stages(script: string) {
 }
 
 test('the gate runs npm test with the list of skips, and is green when all stages are', () => {
-  const { status, said } = gate('nothing');
-  assert.equal(status, 0, said);
-  assert.match(said, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
-  assert.match(said, /0 of 9 stages failed/);
+  const { status, said: output } = gate('nothing');
+  assert.equal(status, 0, output);
+  assert.match(output, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
+  assert.match(output, /0 of 9 stages failed/);
 });
 
 test('a failing stage makes the gate red, runs once, and keeps no later stage from running', () => {
-  const { status, said } = gate('*scripts/planted.mjs');
+  const { status, said: output } = gate('*scripts/planted.mjs');
   assert.equal(status, 1);
-  assert.equal(said.match(/^ran scripts\/planted/gm)?.length, 1);
-  assert.match(said, /planted faults: FAILED with status 3/);
-  assert.match(said, /sanitizers: passed/);
-  assert.match(said, /1 of 9 stages failed/);
+  assert.equal(output.match(/^ran scripts\/planted/gm)?.length, 1);
+  assert.match(output, /planted faults: FAILED with status 3/);
+  assert.match(output, /sanitizers: passed/);
+  assert.match(output, /1 of 9 stages failed/);
 });
 
 test('a stage that fails in the background makes the gate red', () => {
-  const { status, said } = gate('scripts/release.mjs*');
+  const { status, said: output } = gate('scripts/release.mjs*');
   assert.equal(status, 1);
-  assert.match(said, /earlier releases: FAILED with status 3/);
+  assert.match(output, /earlier releases: FAILED with status 3/);
 });
 
 test('without a usable KVM the gate runs the firmware guest in the lab', () => {
-  const { status, said } = gate('*usable.js');
+  const { status, said: output } = gate('*usable.js');
   assert.equal(status, 0);
-  assert.match(said, /^ran run lab:kvm -- .*test\/kvm\/firmware/m);
+  assert.match(output, /^ran run lab:kvm -- .*test\/kvm\/firmware/m);
 });
 
 test('a missing command, a stage that hangs, no stage at all and an unknown mode are red', () => {
@@ -105,8 +105,8 @@ test('a missing command, a stage that hangs, no stage at all and an unknown mode
 });
 
 test('the full run has every command of the gate, or a larger form of it', () => {
-  const commandsOf = (said: string): readonly string[] =>
-    said.match(/(?<=^ran ).*(?= with )/gm) ?? [];
+  const commandsOf = (output: string): readonly string[] =>
+    output.match(/(?<=^ran ).*(?= with )/gm) ?? [];
   const full = gate('nothing', 'full');
   assert.equal(full.status, 0, full.said);
   const inFull = commandsOf(full.said);
@@ -124,10 +124,10 @@ test('the full run has every command of the gate, or a larger form of it', () =>
 });
 
 test('the seed campaign runs every scenario, and fails when one of them does', () => {
-  const { status, said } = gate('*run?raft*', 'full', 'seeds');
+  const { status, said: output } = gate('*run?raft*', 'full', 'seeds');
   assert.equal(status, 1);
   const scenarios = readdirSync(join(checkout, 'sim/scenarios')).map((name) => parse(name).name);
-  assert.deepEqual(said.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
+  assert.deepEqual(output.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
 });
 
 /** A clean clone with the fake stages a, b and c. Stage b fails while build/broken exists. */
@@ -139,8 +139,8 @@ function clone() {
     'bin/npm': '#!/bin/sh\necho "ran $* in $DWCP_CI"\n',
   });
   const shell = (script: string): void => {
-    const { status, said } = run(root, ['bash', '-ec', script]);
-    assert.equal(status, 0, said);
+    const { status, said: output } = run(root, ['bash', '-ec', script]);
+    assert.equal(status, 0, output);
   };
   const commit = (script: string): void =>
     shell(`${script}; git add -A; git -c user.name=t -c user.email=t@example.org commit -qm t`);
@@ -208,9 +208,9 @@ test('the gate runs every stage, whatever a full run has recorded', () => {
   const { root, commit, full } = clone();
   commit(`cp '${join(checkout, '.ci/full-stages')}' .ci`);
   assert.equal(full(['quick']).status, 0);
-  const { said } = run(root, ['.ci/run']);
-  assert.match(said, /^ran test in gate$/m);
-  assert.match(said, /0 of 9 stages failed/);
+  const { said: output } = run(root, ['.ci/run']);
+  assert.match(output, /^ran test in gate$/m);
+  assert.match(output, /0 of 9 stages failed/);
 });
 
 test('a skipped test is red unless the list names it, its cause and a reason', () => {

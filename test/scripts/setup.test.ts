@@ -11,23 +11,23 @@ import { after, test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const SETUP = fileURLToPath(new URL('../../../scripts/setup.mjs', import.meta.url));
-const folders: string[] = [];
+const directories: string[] = [];
 
 after(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true });
+  for (const directory of directories) rmSync(directory, { recursive: true });
 });
 
 function setUp(present: readonly string[], ...args: string[]) {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-path-'));
-  folders.push(folder);
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-path-'));
+  directories.push(directory);
   for (const name of present) {
-    writeFileSync(join(folder, name), '#!/bin/sh\nexit 1\n');
-    chmodSync(join(folder, name), 0o755);
+    writeFileSync(join(directory, name), '#!/bin/sh\nexit 1\n');
+    chmodSync(join(directory, name), 0o755);
   }
-  symlinkSync(process.execPath, join(folder, 'node'));
+  symlinkSync(process.execPath, join(directory, 'node'));
   return spawnSync(process.execPath, [SETUP, ...args], {
     encoding: 'utf8',
-    env: { PATH: folder },
+    env: { PATH: directory },
   });
 }
 
@@ -49,13 +49,13 @@ test('an apt-get that fails ends set-up with its command line', () => {
 
 test('a download that the network broke off is tried again; another failure is not', async () => {
   const { download } = await import(new URL('download.mjs', pathToFileURL(SETUP)).href);
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-download-'));
-  folders.push(folder);
-  const tries = join(folder, 'tries');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-download-'));
+  directories.push(directory);
+  const tries = join(directory, 'tries');
   /** Succeeds the third time. */
-  const statusAfter = (said: string) => {
+  const statusAfter = (output: string) => {
     writeFileSync(tries, '');
-    const line = `echo >> ${tries}; test $(wc -l < ${tries}) -ge 3 || { echo "${said}" >&2; exit 1; }`;
+    const line = `echo >> ${tries}; test $(wc -l < ${tries}) -ge 3 || { echo "${output}" >&2; exit 1; }`;
     return download('sh', ['-c', line], {}, [0, 0, 0]).status;
   };
   assert.equal(statusAfter('npm error code ECONNRESET'), 0);

@@ -31,19 +31,19 @@ interface Connected {
   readonly tcp: SimTcp;
   readonly ours: TcpEnd;
   readonly theirs: TcpEnd;
-  readonly heard: TcpEvent[];
+  readonly received: TcpEvent[];
   readonly answered: TcpEvent[];
 }
 
 function connect(world: World = newWorld()): Connected {
   const tcp = new SimTcp(world);
   const [a, b] = world.hosts as [SimHost, SimHost];
-  const heard: TcpEvent[] = [];
+  const received: TcpEvent[] = [];
   const answered: TcpEvent[] = [];
   const ends: TcpEnd[] = [];
   tcp.listen(b, 7, (end) => {
     ends.push(end);
-    end.subscribe((event) => heard.push(event));
+    end.subscribe((event) => received.push(event));
   });
   a.after(0, 'dial', () => {
     tcp.dial(a, { host: b.name, port: 7 }, (end) => {
@@ -54,7 +54,7 @@ function connect(world: World = newWorld()): Connected {
   });
   world.run(SECOND_US);
   const [theirs, ours] = ends as [TcpEnd, TcpEnd];
-  return { world, tcp, ours, theirs, heard, answered };
+  return { world, tcp, ours, theirs, received, answered };
 }
 
 const dataOf = (events: readonly TcpEvent[]): unknown[] =>
@@ -62,25 +62,25 @@ const dataOf = (events: readonly TcpEvent[]): unknown[] =>
 
 describe('a simulated connection', () => {
   test('keeps order and loses nothing on a link that loses every second packet', () => {
-    const { world, ours, heard } = connect();
+    const { world, ours, received } = connect();
     world.network.addLoss(0, 1, 5_000);
     for (let at = 0; at < 50; at += 1) ours.send(at, 100, at);
     world.run(120 * SECOND_US);
     assert.deepEqual(
-      dataOf(heard),
+      dataOf(received),
       Array.from({ length: 50 }, (_, at) => at),
     );
   });
 
   test('delivers data sent before a partition once it heals, and fails if the partition lasts', () => {
-    const { world, ours, theirs, heard, answered } = connect();
+    const { world, ours, theirs, received, answered } = connect();
     world.network.cut([0], false, 1);
     ours.send('early', 100, 0);
     world.run(world.nowUs + 5 * SECOND_US);
-    assert.deepEqual(dataOf(heard), []);
+    assert.deepEqual(dataOf(received), []);
     world.network.cut([0], false, -1);
     world.run(world.nowUs + 5 * SECOND_US);
-    assert.deepEqual(dataOf(heard), ['early']);
+    assert.deepEqual(dataOf(received), ['early']);
     world.network.cut([0], false, 1);
     ours.send('late', 100, 0);
     world.run(world.nowUs + 40 * SECOND_US);
@@ -102,16 +102,16 @@ describe('a simulated connection', () => {
   });
 
   test('delivers data in order to a paused process once it resumes', () => {
-    const { world, ours, heard } = connect();
+    const { world, ours, received } = connect();
     const [, b] = world.hosts as [SimHost, SimHost];
     b.pause();
     for (let at = 0; at < 5; at += 1) ours.send(at, 100, at);
     world.run(world.nowUs + SECOND_US);
-    assert.deepEqual(dataOf(heard), []);
+    assert.deepEqual(dataOf(received), []);
     b.resume();
     ours.send(5, 100, 5);
     world.run(world.nowUs + SECOND_US);
-    assert.deepEqual(dataOf(heard), [0, 1, 2, 3, 4, 5]);
+    assert.deepEqual(dataOf(received), [0, 1, 2, 3, 4, 5]);
   });
 });
 
@@ -149,8 +149,8 @@ function linked(world: World, streams: number): { links: BulkLink[]; tcp: SimTcp
   const [a, b] = world.hosts as [SimHost, SimHost];
   const sockets = world.hosts.map((host) => new LocalSockets(host)) as [LocalSockets, LocalSockets];
   const options = { windowBytes: 64 * 1024, chunkBytes: 8 * 1024 };
-  const left = simBulk({ tcp, host: a, sockets: sockets[0], seals: null });
-  const right = simBulk({ tcp, host: b, sockets: sockets[1], seals: null });
+  const left = simBulk({ tcp, host: a, sockets: sockets[0], encryptionObserver: null });
+  const right = simBulk({ tcp, host: b, sockets: sockets[1], encryptionObserver: null });
   const links = [
     left.openLink({ peer: b.name, ...options }),
     right.openLink({ peer: a.name, ...options }),
@@ -201,7 +201,7 @@ describe('bulk streams', () => {
     // Reset every other connection. Its chunks in flight are resent over the rest.
     a.after(60_000, 'reset', () => {
       for (const end of [...tcp.ends].filter((_, at) => at % 4 < 2).slice(0, 4))
-        end.broke('ECONNRESET');
+        end.breakLocally('ECONNRESET');
     });
     world.run(60 * SECOND_US);
     assert.equal(world.violation, null);
@@ -232,7 +232,7 @@ test('the simulator detects two copies of a VM running at once, whatever the age
   const one = guests.start({ kind: 'memory', vm: 'vm', pageCount: 4, epoch: 1 });
   const two = guests.start({ kind: 'memory', vm: 'vm', pageCount: 4, epoch: 2 });
   one.setRunning(true);
-  assert.equal(checker.look(), null);
+  assert.equal(checker.check(), null);
   two.setRunning(true);
-  assert.match(checker.look()?.message ?? '', /while its copy 1 runs/);
+  assert.match(checker.check()?.message ?? '', /while its copy 1 runs/);
 });

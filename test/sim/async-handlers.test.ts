@@ -50,16 +50,16 @@ for (const [name, change] of Object.entries(handlers)) {
 }
 
 test('an async handler without an await runs as in earlier releases', () => {
-  let heard = 0;
+  let receivedCount = 0;
   const boot: Scenario['boot'] = async (host) => {
     host.on('server', async () => {
-      heard += 1;
-      if (heard < 2_500) host.send(to(), 'again');
+      receivedCount += 1;
+      if (receivedCount < 2_500) host.send(to(), 'again');
     });
     host.send(to(), 'hello');
   };
   assert.equal(simulate({ name: 'eager', hosts: 1, boot }, { seed: 1, plan: calmPlan }).ok, true);
-  assert.equal(heard, 2_500);
+  assert.equal(receivedCount, 2_500);
 });
 
 test('a result that is left in a promise fails the run', () => {

@@ -22,8 +22,8 @@ import { correctRegister, registerScenario } from '../../sim/scenarios/register.
 
 const small = { timing: { chaosUs: 10_000_000 }, workload: { operations: 150 } };
 const broken = registerScenario({ ...correctRegister, quorum: () => 1 });
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-sim-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-sim-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 function firstFailure<I, O>(scenario: Scenario<I, O>, faultsMin: number = 0) {
   for (let seed = 1; seed <= 30; seed += 1) {
@@ -127,7 +127,7 @@ function dwcp(...args: string[]) {
 
 test('the simulator CLI runs seeds on two threads, and replays and shrinks failing runs', () => {
   const size = ['--chaos-ms', '10000', '--operations', '100'];
-  const where = ['--workers', '2', '--json', '--out', folder];
+  const where = ['--workers', '2', '--json', '--out', directory];
   const run = dwcp('run', example, '--seeds', '1..6', ...size, ...where);
   assert.equal(run.status, 1, run.stderr);
   const [summary, ...seeds] = [...run.documents].reverse() as [never, ...never[]];
@@ -160,7 +160,7 @@ test('the simulator CLI runs one seed of a built-in scenario twice, and part of 
 });
 
 test('the simulator CLI checks a given history against a model chosen by name', () => {
-  const good = join(folder, 'good.ndjson');
+  const good = join(directory, 'good.ndjson');
   const op = {
     client: 1,
     callUs: 0,
@@ -171,7 +171,7 @@ test('the simulator CLI checks a given history against a model chosen by name', 
   const get = { client: 1, callUs: 2, returnUs: 3, input: { op: 'get', key: 'k' }, output: 2 };
   writeFileSync(good, `${JSON.stringify(op)}\n\n`);
   assert.equal(dwcp('check', 'kv', good).status, 0);
-  const bad = join(folder, 'bad.ndjson');
+  const bad = join(directory, 'bad.ndjson');
   writeFileSync(bad, `${JSON.stringify(op)}\n${JSON.stringify(get)}\n`);
   const verdict = dwcp('check', 'kv', bad, '--json');
   assert.equal(verdict.status, 1);

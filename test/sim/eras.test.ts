@@ -49,7 +49,7 @@ class Eras extends Group {
     host.disk.syncDir(() => this.agents.boot(host));
   }
 
-  says(name: string, command: OwnershipCommand): string {
+  propose(name: string, command: OwnershipCommand): string {
     let answer = '';
     this.node(name).ownership.propose(command, null, (outcome) => {
       answer = outcome.ok && !outcome.value.ok ? outcome.value.code : refusal(outcome);
@@ -100,9 +100,9 @@ test('a dead PBFT primary is suspected, its VM is claimed once a second host agr
   assert.equal(primary, 'a');
   group.host('a').crash();
   const claim = { type: 'claim', vm: 'vm1', epoch: 1, host: 'b', operator: 'ada' } as const;
-  assert.equal(group.says('b', claim), 'ERR_DWCP_CONSENT');
+  assert.equal(group.propose('b', claim), 'ERR_DWCP_CONSENT');
   group.consents(['c'], { type: 'vouch', vm: 'vm1', host: 'b' });
-  assert.equal(group.says('b', claim), 'done');
+  assert.equal(group.propose('b', claim), 'done');
   assert.deepEqual(
     group.consensus('b').reputes.map(({ host, convictedOf }) => [host, convictedOf]),
     [['a', null]],
@@ -115,7 +115,7 @@ test('a dead PBFT primary is suspected, its VM is claimed once a second host agr
     from: 'b',
     to: 'a',
   } as const;
-  assert.equal(group.says('b', back), 'ERR_DWCP_QUARANTINE');
+  assert.equal(group.propose('b', back), 'ERR_DWCP_QUARANTINE');
 
   assert.match(group.node('e').ownership.group().problem ?? '', /dwcp group add e/);
   assert.equal(refusal(group.change('b', { type: 'remove', host: 'a' })), 'ERR_DWCP_CONFIG');
@@ -125,7 +125,7 @@ test('a dead PBFT primary is suspected, its VM is claimed once a second host agr
   group.adopts('e', 'vm2');
   group.agents.dismissed.add('a');
   group.agents.restart(group.host('a'));
-  group.until(() => group.agents.halted.has('a'), 'a hears that it was removed');
+  group.until(() => group.agents.haltedHosts.has('a'), 'a hears that it was removed');
 });
 
 test('a host that lost its data directory cannot vote until the voters accept its new key', () => {

@@ -80,7 +80,7 @@ describe('a running cluster whose membership changes', () => {
     }
     group.agents.dismissed.add('a');
     assert.equal(refusal(group.change('b', { type: 'replace', host: 'a', by: 'd' })), 'done');
-    group.until(() => group.agents.halted.has('a'), 'a hears that it was removed');
+    group.until(() => group.agents.haltedHosts.has('a'), 'a hears that it was removed');
     for (const host of group.world.hosts) if (host.up) host.crash();
     for (const name of ['b', 'c', 'd', 'e']) group.agents.restart(group.host(name));
     group.until(() => group.runs('e') && group.votes('e') === 'b yes, c yes, d yes, e no', 'e');

@@ -5,8 +5,8 @@ import { SimMemory } from '../../sim/hypervisor/memory.ts';
 import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { SimContentCache } from '../../sim/transport/bulk/content-cache.ts';
+import { SimEncryptor } from '../../sim/transport/bulk/encryption.ts';
 import { PageReceiving } from '../../sim/transport/bulk/page-receiving.ts';
-import { SimSealer } from '../../sim/transport/bulk/seal.ts';
 import { MemoryGuest } from '../../src/hypervisors/memory/guest.ts';
 import { PageBatches } from '../../src/native.ts';
 import { ModeGovernor } from '../../src/protocols/link/mode-governor.ts';
@@ -66,7 +66,7 @@ test('a chunk that overwrites newer content is caught by the ledger checker', ()
         for (const [index, page] of chunk.pages.entries()) {
           const record = chunk.record(index);
           if (record.kind !== 'whole') continue;
-          this.land(chunk.seq, page, { bytes: record.bytes, content: 0 });
+          this.writePage(chunk.seq, page, { bytes: record.bytes, content: 0 });
         }
       }
       return taken;
@@ -76,10 +76,10 @@ test('a chunk that overwrites newer content is caught by the ledger checker', ()
 
 test('a page that is acknowledged but never written is caught by the ledger checker', () => {
   let pages = 0;
-  assertCaught('ledger', PageReceiving.prototype, 'land', (land) => {
-    return function (this: PageReceiving, seq, page, landing) {
+  assertCaught('ledger', PageReceiving.prototype, 'writePage', (writePage) => {
+    return function (this: PageReceiving, seq, page, pageContent) {
       pages += 1;
-      if (pages % 50 !== 0) land.call(this, seq, page, landing);
+      if (pages % 50 !== 0) writePage.call(this, seq, page, pageContent);
     };
   });
 });
@@ -108,16 +108,16 @@ test('a batch that counts as complete before its rejected pages are resent is ca
 });
 
 test('a nonce derived from the sequence number is caught when it repeats', () => {
-  assertCaught('nonces', SimSealer.prototype, 'drawn', (drawn) => {
-    return function (this: SimSealer, lane, seq) {
+  assertCaught('nonces', SimEncryptor.prototype, 'drawn', (drawn) => {
+    return function (this: SimEncryptor, lane, seq) {
       return seq > 0 ? seq : drawn.call(this, lane, seq);
     };
   });
 });
 
 test('a nonce counter that is too short is caught when it wraps around', () => {
-  assertCaught('nonces', SimSealer.prototype, 'drawn', (drawn) => {
-    return function (this: SimSealer, lane, seq) {
+  assertCaught('nonces', SimEncryptor.prototype, 'drawn', (drawn) => {
+    return function (this: SimEncryptor, lane, seq) {
       return (drawn.call(this, lane, seq) % 15) + 1;
     };
   });
@@ -132,7 +132,7 @@ test('a VM that is never resumed is reported as stuck, not as lost', () => {
 });
 
 test('a governor that lets a link flap between modes is caught', () => {
-  assertCaught('mode-changes', ModeGovernor.prototype, 'changed', (changed) => {
+  assertCaught('mode-changes', ModeGovernor.prototype, 'onModeChanged', (changed) => {
     return function (this: ModeGovernor, nowUs, to, _forced) {
       // The planted bug: act as if an operator had forced this change a minute ago.
       changed.call(this, nowUs - 60_000_000, to, true);

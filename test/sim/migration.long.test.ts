@@ -16,15 +16,15 @@ const small = { timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } }
 
 test('with all fault types enabled there is no violation, while VMs migrate and links change modes', () => {
   const seeds = [1, 2, 3, 4];
-  let moved = 0;
+  let migratedCount = 0;
   let switched = 0;
   for (const seed of seeds) {
     const { violation, sometimes } = simulate(migrationScenario(), { seed, ...small });
     assert.equal(violation, null);
-    moved += sometimes['a migration committed'] ?? 0;
+    migratedCount += sometimes['a migration committed'] ?? 0;
     switched += sometimes['a link switched its mode while pages moved'] ?? 0;
   }
-  assert.ok(moved >= seeds.length, `${moved} moves`);
+  assert.ok(migratedCount >= seeds.length, `${migratedCount} moves`);
   assert.ok(switched > 0, 'no link changed its mode');
 });
 

@@ -9,8 +9,8 @@ import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-museum-test-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-museum-test-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 function dwcp(...args: string[]) {
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
@@ -21,7 +21,7 @@ function dwcp(...args: string[]) {
 
 test('an easy museum bug is found, unpatched code passes that seed, and the replay fails and shrinks', () => {
   const only = ['--only', 'read-before-applied', '--ranges', '2', '--max-seeds', '20'];
-  const run = dwcp('museum', ...only, '--workers', '1', '--out', folder, '--json');
+  const run = dwcp('museum', ...only, '--workers', '1', '--out', directory, '--json');
   assert.equal(run.status, 0, run.stderr);
   const [report, summary] = run.documents;
   assert.equal(report?.['ok'], true);
@@ -30,7 +30,7 @@ test('an easy museum bug is found, unpatched code passes that seed, and the repl
   assert.equal(finds.length, 2);
   assert.deepEqual(report?.['cleanFails'], []);
   assert.equal(summary?.['seedsToFind'], report?.['seedsToFind']);
-  const file = join(folder, `dwcp-replay-read-before-applied-${finds[0]?.seed}.json`);
+  const file = join(directory, `dwcp-replay-read-before-applied-${finds[0]?.seed}.json`);
   const replayed = dwcp('replay', file, '--json');
   assert.equal(replayed.status, 1, replayed.stderr);
   assert.equal(replayed.documents[0]?.['sameTrace'], true);
@@ -41,7 +41,7 @@ test('an easy museum bug is found, unpatched code passes that seed, and the repl
   // A replay file with an unknown name gives an error that lists the valid names.
   const replay = JSON.parse(readFileSync(file, 'utf8')) as Record<string, unknown>;
   delete replay['bug'];
-  const other = join(folder, 'other.json');
+  const other = join(directory, 'other.json');
   writeFileSync(other, JSON.stringify({ ...replay, scenario: 'no-such-scenario' }));
   const elsewhere = dwcp('replay', other);
   assert.equal(elsewhere.status, 2);
@@ -56,7 +56,7 @@ test('an easy museum bug is found, unpatched code passes that seed, and the repl
 });
 
 test('a museum run that is terminated leaves no temporary copy behind', async () => {
-  const own = join(folder, 'temporary');
+  const own = join(directory, 'temporary');
   mkdirSync(own);
   const env = { ...process.env, DWCP_NO_SETUP: '1', TMPDIR: own };
   const args = ['--only', 'append-deletes-suffix', '--ranges', '1', '--workers', '1'];

@@ -11,8 +11,8 @@ import { bugs } from '../../sim/museum/bugs.ts';
 import { mistakes, testOnlyMistakes } from '../../sim/museum/mistakes.ts';
 import { applies, patchOf } from '../../sim/museum/workshop.ts';
 
-function patchesIn(folder: string): readonly string[] {
-  const path = fileURLToPath(new URL(`../../../sim/museum/${folder}`, import.meta.url));
+function patchesIn(directory: string): readonly string[] {
+  const path = fileURLToPath(new URL(`../../../sim/museum/${directory}`, import.meta.url));
   return readdirSync(path)
     .map((name) => name.replace(/\.patch$/, ''))
     .sort();

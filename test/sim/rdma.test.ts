@@ -54,7 +54,7 @@ interface Wired {
   readonly theirs: QueuePair;
   readonly from: RdmaRegion;
   readonly to: RdmaRegion;
-  readonly heard: QueuePairEvent[];
+  readonly received: QueuePairEvent[];
   readonly told: QueuePairEvent[];
 }
 
@@ -65,10 +65,10 @@ function wired(): Wired {
   const wire = { lastArrivalUs: 0 };
   const ours = new QueuePair(a, 1, observer, wire);
   const theirs = new QueuePair(b, 2, observer, wire);
-  const heard: QueuePairEvent[] = [];
+  const received: QueuePairEvent[] = [];
   const told: QueuePairEvent[] = [];
   ours.onEvent = (event) => told.push(event);
-  theirs.onEvent = (event) => heard.push(event);
+  theirs.onEvent = (event) => received.push(event);
   for (const [pair, peer] of [
     [ours, theirs],
     [theirs, ours],
@@ -82,7 +82,7 @@ function wired(): Wired {
     session: 1,
     isRegistered: true,
   });
-  return { world, ours, theirs, from: region(), to: region(), heard, told };
+  return { world, ours, theirs, from: region(), to: region(), received, told };
 }
 
 const chunk = ({ from, to }: Wired, seq: number, pages: readonly number[]): Work[] => [
@@ -95,28 +95,28 @@ const typesOf = (events: readonly QueuePairEvent[]): string[] =>
 
 test('pages are already in memory when the doorbell that follows them is received', () => {
   const pair = wired();
-  const { world, ours, theirs, from, to, heard, told } = pair;
+  const { world, ours, theirs, from, to, received, told } = pair;
   from.memory.write(3, 7);
   from.memory.write(4, 8);
   theirs.postReceive();
   theirs.onEvent = (event) => {
-    heard.push(event);
+    received.push(event);
     assert.deepEqual([to.memory.read(3), to.memory.read(4)], [7, 8]);
   };
   ours.postSend(chunk(pair, 1, [3, 4]));
   world.run(1_000_000);
-  assert.deepEqual(typesOf(heard), ['rung']);
+  assert.deepEqual(typesOf(received), ['rung']);
   assert.deepEqual(typesOf(told), ['ok']);
 });
 
 test('without a posted receive the sender waits, retries and finally fails', () => {
   const pair = wired();
-  const { world, ours, theirs, heard, told } = pair;
+  const { world, ours, theirs, received, told } = pair;
   ours.postSend(chunk(pair, 1, [0]));
   world.run(5_000);
   theirs.postReceive();
   world.run(100_000);
-  assert.deepEqual(typesOf(heard), ['rung']);
+  assert.deepEqual(typesOf(received), ['rung']);
   ours.postSend(chunk(pair, 2, [1]));
   ours.postSend(chunk(pair, 3, [2]));
   world.run(2_000_000);
@@ -142,7 +142,7 @@ test('a write sent before its queue pair failed still arrives, unless the remote
   drained.theirs.toError();
   drained.world.run(1_000_000);
   assert.equal(drained.to.memory.read(5), 0);
-  assert.deepEqual(typesOf(drained.heard), ['flushed']);
+  assert.deepEqual(typesOf(drained.received), ['flushed']);
 });
 
 test('a write with a revoked key fails both queue pairs and changes no memory', () => {
@@ -172,13 +172,13 @@ test('a long network partition exhausts the retries, and a short one does not', 
 });
 
 test('VMs migrate over simulated RDMA without a violation, and a seed gives the same run twice', () => {
-  let moved = 0;
+  let migratedCount = 0;
   for (let seed = 1; seed <= 100; seed += 1) {
     const { violation, sometimes } = simulate(rdmaScenario(), { seed });
     assert.equal(violation, null, `seed ${seed}`);
-    moved += sometimes['a guest moved'] ?? 0;
+    migratedCount += sometimes['a guest moved'] ?? 0;
   }
-  assert.ok(moved > 300, `${moved} moves`);
+  assert.ok(migratedCount > 300, `${migratedCount} moves`);
   const { equal, difference } = checkDeterminism(rdmaScenario(), { seed: 5 });
   assert.ok(equal, JSON.stringify(difference));
 });

@@ -1,6 +1,6 @@
 /** The combinations that the soak test runs: every step x victim x fault x guest. */
 import type { Draw } from '../integration/faults/draw.ts';
-import { type Step, stepsOfMove } from './steps.ts';
+import { migrationSteps, type Step } from './steps.ts';
 
 export const GUESTS = ['memory', 'qemu'] as const;
 export const VICTIMS = ['source', 'destination', 'third', 'leader'] as const;
@@ -31,7 +31,7 @@ export interface Choice {
 
 export function cellsOf({ guests, victims, faults, step }: Choice): readonly Cell[] {
   return guests.flatMap((guest) =>
-    stepsOfMove()
+    migrationSteps()
       .filter((each) => step === null || `${each.side} ${each.step}`.includes(step))
       .flatMap((each) =>
         victims.flatMap((victim) => faults.map((fault) => ({ ...each, guest, victim, fault }))),

@@ -13,13 +13,13 @@ export interface Endurance {
 
 /** Never rejects, so that the soak running beside it can shut down cleanly. */
 export async function endure(hours: number): Promise<Endurance> {
-  const say = (line: string): void => void process.stderr.write(`${line}\n`);
+  const report = (line: string): void => void process.stderr.write(`${line}\n`);
   const settings = new Map([['seconds', `${Math.ceil(hours * 3600)}`]]);
-  const endurance = await enduranceBench.run({ quick: false, settings, onProgress: say }).then(
+  const endurance = await enduranceBench.run({ quick: false, settings, onProgress: report }).then(
     ({ results }) => ({ results, problems: results.flatMap(growthIn) }),
     (error: unknown) => ({ results: [], problems: [String(error)] }),
   );
-  say(`endurance: ${endurance.problems.join('; ') || 'nothing grew'}`);
+  report(`endurance: ${endurance.problems.join('; ') || 'nothing grew'}`);
   return endurance;
 }
 

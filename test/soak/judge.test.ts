@@ -5,7 +5,7 @@ import { Judge } from './judge.ts';
 function judged(...beats: readonly (readonly [string, number, number, number?])[]): Judge {
   const judge = new Judge();
   for (const [instance, counter, earliest, latest = earliest] of beats) {
-    judge.hear({
+    judge.recordBeat({
       instance,
       counter,
       earliestNs: BigInt(earliest),

@@ -30,7 +30,7 @@ export class Judge {
     return this.#violation;
   }
 
-  hear(beat: Beat): void {
+  recordBeat(beat: Beat): void {
     assert(beat.earliestNs <= beat.latestNs, 'a beat is said between two moments, in order');
     const span = this.#spans.get(beat.instance);
     if (span === undefined) this.#spans.set(beat.instance, begin(beat));

@@ -13,31 +13,35 @@ import { assert } from '../../src/util/assert.ts';
 import { type Arm, memoryArm, qemuArm } from '../integration/faults/arms.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
 import type { GuestKind } from './cells.ts';
+import {
+  type HeartbeatReader,
+  MemoryHeartbeatReader,
+  SerialHeartbeatReader,
+} from './heartbeat-reader.ts';
 import { HOSTS, type Host, Network } from './network.ts';
-import { MemoryWitness, SerialWitness, type Witness } from './witness.ts';
 
 const AGENT = fileURLToPath(new URL('./failpoint-agent.js', import.meta.url));
 export const GUEST = 'vm';
 
 export class SoakCluster {
   readonly network: Network;
-  readonly witness: Witness;
+  readonly heartbeatReader: HeartbeatReader;
   readonly #cluster: DemoCluster;
   readonly #arm: Arm;
   readonly #scratch: string;
 
-  private constructor(parts: {
+  private constructor(dependencies: {
     readonly network: Network;
-    readonly witness: Witness;
+    readonly heartbeatReader: HeartbeatReader;
     readonly cluster: DemoCluster;
     readonly arm: Arm;
     readonly scratch: string;
   }) {
-    this.network = parts.network;
-    this.witness = parts.witness;
-    this.#cluster = parts.cluster;
-    this.#arm = parts.arm;
-    this.#scratch = parts.scratch;
+    this.network = dependencies.network;
+    this.heartbeatReader = dependencies.heartbeatReader;
+    this.#cluster = dependencies.cluster;
+    this.#arm = dependencies.arm;
+    this.#scratch = dependencies.scratch;
   }
 
   static async start(guest: GuestKind): Promise<SoakCluster> {
@@ -48,7 +52,7 @@ export class SoakCluster {
     const hosts = network.hosts();
     // Fix the port in advance, so that the proxy still forwards the right one after a restart.
     const bulkPort = await freePort();
-    const memoryWitness = guest === 'memory' ? new MemoryWitness(pipePath) : null;
+    const memoryReader = guest === 'memory' ? new MemoryHeartbeatReader(pipePath) : null;
     const cluster = await startDemoCluster({
       settings: { ...withPipes(arm.settings, scratch), bulkPort },
       program: AGENT,
@@ -59,8 +63,8 @@ export class SoakCluster {
       ],
       environment: () => ({ DWCP_GUEST_HEARTBEAT: pipePath }),
     });
-    const witness = memoryWitness ?? new SerialWitness(cluster.directory);
-    const soak = new SoakCluster({ network, witness, cluster, arm, scratch });
+    const heartbeatReader = memoryReader ?? new SerialHeartbeatReader(cluster.directory);
+    const soak = new SoakCluster({ network, heartbeatReader, cluster, arm, scratch });
     for (const host of HOSTS) {
       const { controlPort } = await soak.client(host).status();
       await network.open(host, controlPort);
@@ -99,7 +103,7 @@ export class SoakCluster {
   }
 
   async stop(): Promise<void> {
-    this.witness.close();
+    this.heartbeatReader.close();
     this.network.close();
     await this.#cluster.stop();
     this.#arm.dispose();

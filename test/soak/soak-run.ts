@@ -21,7 +21,7 @@ export const ELECTION_TIMEOUT_MS = 300;
 const STOP_MS = 3 * ELECTION_TIMEOUT_MS;
 const RUNS_AGAIN_WITHIN_MS = 10_000;
 /** A guest counts as running if its last heartbeat is at most this old. */
-const HEARD_WITHIN_MS = 500;
+const HEARTBEAT_AGE_MAX_MS = 500;
 const REACHED_WITHIN_MS = 60_000;
 const LAST_STEPS_MS = 15_000;
 const SETTLED_WITHIN_MS = 60_000;
@@ -54,34 +54,35 @@ export async function soakRun(
   if (typeof roles === 'string') return ended(soak, 'stuck', roles);
   const victim = cell.victim === 'leader' ? await leaderOf(soak) : roles[cell.victim];
   if (victim === null) return ended(soak, 'unreached', 'nobody knows a leader');
-  const standing = roles[cell.side];
-  const path = soak.failPointFile(standing);
+  const pausedHost = roles[cell.side];
+  const path = soak.failPointFile(pausedHost);
   armFailPoint(path, { step: cell.step, action: 'stop', skip: 0, delayMs: cell.delayMs });
-  const move = startMove(soak, roles);
+  const migration = startMigration(soak, roles);
   const isReached = await holdsWithin(
-    () => (!isArmed(path) && isStopped(soak.pidOf(standing))) || isLongOver(move),
+    () => (!isArmed(path) && isStopped(soak.pidOf(pausedHost))) || isLongOver(migration),
     REACHED_WITHIN_MS,
   );
-  if (move.difference !== null) return ended(soak, 'violation', move.difference);
+  if (migration.difference !== null) return ended(soak, 'violation', migration.difference);
   if (!isReached || isArmed(path)) {
     disarmFailPoint(path);
     // The agent may have reached the step at the last moment, so continue it.
-    const pid = soak.pidOf(standing);
+    const pid = soak.pidOf(pausedHost);
     if (pid !== null) process.kill(pid, 'SIGCONT');
-    return ended(soak, 'unreached', `the move ended: ${move.ending ?? 'not at all'}`);
+    return ended(soak, 'unreached', `the move ended: ${migration.ending ?? 'not at all'}`);
   }
-  await harm(soak, cell, { roles, victim, standing, holdMs });
+  await harm(soak, cell, { roles, victim, pausedHost, holdMs });
   const healedNs = monotonicNs();
   const runs = await holdsWithin(
-    () => runningNow(soak, healedNs).length === 1 || soak.witness.judge.violation !== null,
+    () => runningNow(soak, healedNs).length === 1 || soak.heartbeatReader.judge.violation !== null,
     runsAgainWithinMs,
   );
   const runsAgainMs = Number((monotonicNs() - healedNs) / 1_000_000n);
-  if (!runs) return ended(soak, 'stuck', await whyNot(soak, move.ending), runsAgainMs);
+  if (!runs) return ended(soak, 'stuck', await whyNot(soak, migration.ending), runsAgainMs);
   const end = await settled(soak, draw);
-  if (move.difference !== null) return ended(soak, 'violation', move.difference, runsAgainMs);
+  if (migration.difference !== null)
+    return ended(soak, 'violation', migration.difference, runsAgainMs);
   if (typeof end === 'string') return ended(soak, 'stuck', end, runsAgainMs);
-  return ended(soak, 'ok', move.ending ?? 'the move goes on', runsAgainMs);
+  return ended(soak, 'ok', migration.ending ?? 'the move goes on', runsAgainMs);
 }
 
 /** Builds the run's result. A violation overrides any other outcome. */
@@ -91,7 +92,7 @@ function ended(
   why: string,
   runsAgainMs = 0,
 ): RunResult {
-  const { violation } = soak.witness.judge;
+  const { violation } = soak.heartbeatReader.judge;
   if (violation !== null) return { outcome: 'violation', why: violation, runsAgainMs };
   return { outcome, why, runsAgainMs };
 }
@@ -100,7 +101,7 @@ interface Harm {
   readonly roles: Roles;
   readonly victim: Host;
   /** The agent that pauses at the step, and continues once the fault is in place. */
-  readonly standing: Host;
+  readonly pausedHost: Host;
   readonly holdMs: number;
 }
 
@@ -111,12 +112,12 @@ interface Harm {
 async function harm(
   soak: SoakCluster,
   cell: Cell,
-  { roles, victim, standing, holdMs }: Harm,
+  { roles, victim, pausedHost, holdMs }: Harm,
 ): Promise<void> {
-  const standingPid = soak.pidOf(standing);
+  const pausedPid = soak.pidOf(pausedHost);
   const victimPid = soak.pidOf(victim);
   const goOn = (): void => {
-    if (standingPid !== null && standing !== victim) process.kill(standingPid, 'SIGCONT');
+    if (pausedPid !== null && pausedHost !== victim) process.kill(pausedPid, 'SIGCONT');
   };
   if (cell.fault === 'kill') {
     await soak.kill(victim);
@@ -135,12 +136,12 @@ async function harm(
   const others = HOSTS.filter((host) => host !== victim);
   const peer = victim === roles.source ? roles.destination : roles.source;
   for (const other of cell.fault === 'cutQuorum' ? others : [peer]) soak.network.cut(victim, other);
-  if (standingPid !== null) process.kill(standingPid, 'SIGCONT');
+  if (pausedPid !== null) process.kill(pausedPid, 'SIGCONT');
   await delay(holdMs);
   soak.network.healAll();
 }
 
-interface Move {
+interface RunningMigration {
   /** Describes how the migration ended. Null while it runs. */
   ending: string | null;
   difference: string | null;
@@ -148,31 +149,33 @@ interface Move {
 }
 
 /** The last steps come after the receipt. */
-function isLongOver({ ending, endedMs }: Move): boolean {
+function isLongOver({ ending, endedMs }: RunningMigration): boolean {
   return ending !== null && performance.now() - endedMs > LAST_STEPS_MS;
 }
 
-function startMove(soak: SoakCluster, { source, destination }: Roles): Move {
-  const move: Move = { ending: null, difference: null, endedMs: 0 };
+function startMigration(soak: SoakCluster, { source, destination }: Roles): RunningMigration {
+  const migration: RunningMigration = { ending: null, difference: null, endedMs: 0 };
   const end = (ending: MigrationReceipt | Error): void => {
     const code = ending instanceof DwcpError ? `${ending.code} ` : '';
-    move.ending =
+    migration.ending =
       ending instanceof Error ? code + ending.message : `moved, verified ${ending.verified}`;
-    move.difference = differenceOfEnding(ending);
-    move.endedMs = performance.now();
+    migration.difference = differenceOfEnding(ending);
+    migration.endedMs = performance.now();
   };
   const options = { to: destination, maxBandwidth: PACE_BYTES_PER_SEC };
   soak
     .client(source)
     .migrate(GUEST, options, () => {})
     .then(end, end);
-  return move;
+  return migration;
 }
 
 /** Returns the instances with a recent heartbeat that is also later than `sinceNs`. */
 function runningNow(soak: SoakCluster, sinceNs: bigint): readonly string[] {
-  const heardNs = monotonicNs() - BigInt(HEARD_WITHIN_MS) * 1_000_000n;
-  return soak.witness.judge.runningSince(heardNs > sinceNs ? heardNs : sinceNs);
+  const oldestLiveBeatNs = monotonicNs() - BigInt(HEARTBEAT_AGE_MAX_MS) * 1_000_000n;
+  return soak.heartbeatReader.judge.runningSince(
+    oldestLiveBeatNs > sinceNs ? oldestLiveBeatNs : sinceNs,
+  );
 }
 
 /**
@@ -183,12 +186,12 @@ async function settled(soak: SoakCluster, draw: Draw): Promise<Roles | string> {
   let source: Host | null = null;
   let missing = 'nobody was asked';
   const isSettled = await holdsWithin(async () => {
-    if (soak.witness.judge.violation !== null) return true;
+    if (soak.heartbeatReader.judge.violation !== null) return true;
     const running = runningNow(soak, 0n);
-    const at = running.length === 1 ? soak.witness.nodeOf(running[0] ?? '') : null;
-    const said = await saidBy(soak);
-    missing = `heard from ${running.join(', ') || 'nobody'}; ${said.guests}; ${said.missing}`;
-    if (said.guests !== `${at} running` || said.missing !== '') return false;
+    const at = running.length === 1 ? soak.heartbeatReader.nodeOf(running[0] ?? '') : null;
+    const agentReports = await queryAgents(soak);
+    missing = `heard from ${running.join(', ') || 'nobody'}; ${agentReports.guests}; ${agentReports.missing}`;
+    if (agentReports.guests !== `${at} running` || agentReports.missing !== '') return false;
     source = at as Host;
     return true;
   }, SETTLED_WITHIN_MS);
@@ -200,7 +203,7 @@ async function settled(soak: SoakCluster, draw: Draw): Promise<Roles | string> {
 /**
  * The agents' own view. It only decides when the next migration may begin, never which copy runs.
  */
-async function saidBy(
+async function queryAgents(
   soak: SoakCluster,
 ): Promise<{ readonly guests: string; readonly missing: string }> {
   const guests: string[] = [];
@@ -221,8 +224,8 @@ async function saidBy(
 }
 
 async function whyNot(soak: SoakCluster, ending: string | null): Promise<string> {
-  const spans = soak.witness.judge.spans().slice(-3).map(describe);
-  const { guests, missing } = await saidBy(soak);
+  const spans = soak.heartbeatReader.judge.spans().slice(-3).map(describe);
+  const { guests, missing } = await queryAgents(soak);
   return `${ending ?? 'the move goes on'}; heard ${spans.join(', ')}; ${guests}; ${missing}`;
 }
 

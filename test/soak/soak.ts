@@ -65,7 +65,7 @@ export async function soak(options: SoakOptions): Promise<SoakReport> {
     const { cluster } = current;
     if (cluster === null) return;
     current.cluster = null;
-    beats += cluster.soak.witness.judge.spans().reduce((sum, span) => sum + span.beats, 0);
+    beats += cluster.soak.heartbeatReader.judge.spans().reduce((sum, span) => sum + span.beats, 0);
     await cluster.soak.stop();
   };
   await cleanedUp(renew, async () => {

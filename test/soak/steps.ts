@@ -12,7 +12,7 @@ export interface Step {
   readonly delayMs: number;
 }
 
-export function stepsOfMove(): readonly Step[] {
+export function migrationSteps(): readonly Step[] {
   const steps = new Map<string, Step>();
   // A kill test may wait for a step of the other side.
   for (const { victim, seenBy: side = victim, step, delayMs } of scenarios) {

@@ -4,17 +4,17 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { checkout } from './source-file.ts';
 
-const FOLDERS = [
+const DIRECTORIES = [
   ...['src', 'native', 'test', 'bench', 'sim', 'docs', 'scripts', 'proto', 'examples'],
   'monitoring',
 ];
 
 /** Every file and folder of the tree, from the root. */
 function treePaths(): readonly string[] {
-  return FOLDERS.flatMap((folder) => [
-    folder,
-    ...readdirSync(join(checkout, folder), { recursive: true, encoding: 'utf8' }).map(
-      (name) => `${folder}/${name}`,
+  return DIRECTORIES.flatMap((directory) => [
+    directory,
+    ...readdirSync(join(checkout, directory), { recursive: true, encoding: 'utf8' }).map(
+      (name) => `${directory}/${name}`,
     ),
   ]);
 }

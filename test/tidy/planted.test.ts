@@ -6,13 +6,13 @@ import { test } from 'node:test';
 import { checkout } from './source-file.ts';
 
 test('every planted fault still applies, also those that are run only by hand', () => {
-  const folder = join(checkout, 'test/planted');
-  const patches = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
+  const directory = join(checkout, 'test/planted');
+  const patches = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((name) =>
     name.endsWith('.patch'),
   );
   assert.ok(patches.length > 0);
   const stale = patches.filter((name) => {
-    const args = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', join(folder, name)];
+    const args = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', join(directory, name)];
     return spawnSync('patch', args, { cwd: checkout }).status !== 0;
   });
   assert.deepEqual(stale, []);

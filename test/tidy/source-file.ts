@@ -29,17 +29,17 @@ export interface Import {
 /** From `dist/test/tidy` to the checkout. */
 export const checkout: string = join(dirname(fileURLToPath(import.meta.url)), '../../..');
 
-export function readSources(folder: string, extensions: readonly string[]): SourceFile[] {
+export function readSources(directory: string, extensions: readonly string[]): SourceFile[] {
   let names: string[];
   try {
-    names = readdirSync(join(checkout, folder), { recursive: true, encoding: 'utf8' });
+    names = readdirSync(join(checkout, directory), { recursive: true, encoding: 'utf8' });
   } catch {
     return []; // The directory does not exist.
   }
   return names
     .filter((name) => extensions.some((extension) => name.endsWith(extension)))
-    .filter((name) => !`${folder}/${name}`.startsWith('native/build/'))
-    .map((name) => `${folder}/${name}`)
+    .filter((name) => !`${directory}/${name}`.startsWith('native/build/'))
+    .map((name) => `${directory}/${name}`)
     .sort()
     .map((path) => sourceFile(path, readFileSync(join(checkout, path), 'utf8')));
 }

@@ -19,12 +19,12 @@ const product = [...readSources('src', ['.ts']), ...readSources('sim', ['.ts'])]
 const layered = [...product, ...readSources('bench', ['.ts'])];
 const typescript = [
   ...layered,
-  ...['test', 'examples'].flatMap((folder) => readSources(folder, ['.ts'])),
+  ...['test', 'examples'].flatMap((directory) => readSources(directory, ['.ts'])),
 ];
 const everything = [
   ...typescript,
   ...readSources('native', ['.cc', '.h']),
-  ...['bench', 'src'].flatMap((folder) => readSources(folder, ['.cc', '.h'])),
+  ...['bench', 'src'].flatMap((directory) => readSources(directory, ['.cc', '.h'])),
   ...readSources('scripts', ['.mjs']),
 ];
 
@@ -96,8 +96,8 @@ describe('layers', () => {
   });
 
   it('would refuse an engine in what both engines share', () => {
-    for (const folder of ['actors/consensus', 'protocols/consensus', 'protocols/ownership']) {
-      assertRefused(layerProblems, `src/${folder}/a.ts`, [
+    for (const directory of ['actors/consensus', 'protocols/consensus', 'protocols/ownership']) {
+      assertRefused(layerProblems, `src/${directory}/a.ts`, [
         "import type { B } from '../../protocols/raft/types.ts';",
         "import { b } from '../pbft/b.ts';",
         "import type { B } from '../../protocols/raft/log-storage.ts';",
@@ -131,8 +131,8 @@ describe('layers', () => {
   });
 
   it('go one way between the folders of the actors, types included', () => {
-    const topFolder = (path: string) => path.split('/').slice(0, 3).join('/');
-    assert.deepEqual(cyclesBelow('src/actors', typescript, [topFolder]), []);
+    const topDirectory = (path: string) => path.split('/').slice(0, 3).join('/');
+    assert.deepEqual(cyclesBelow('src/actors', typescript, [topDirectory]), []);
   });
 
   it('would refuse an import of a driver by the other driver or by the shared layer', () => {

@@ -17,7 +17,14 @@ import {
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
 import { listDigests } from '../../src/protocols/migration/digest-runs.ts';
-import { assertEqualMemory, DIGEST_KEY, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
+import {
+  assertEqualMemory,
+  DIGEST_KEY,
+  MIB,
+  type Pair,
+  pairUp,
+  transferPages,
+} from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
 const POLICIES: readonly CodecPolicy[] = [
@@ -32,9 +39,10 @@ test('random and zero pages arrive bit-exact under every codec policy, with at m
     const pair = await pairUp({ streams: 3 });
     try {
       pair.source.setCodecPolicy(policy);
-      const moved = await move(pair, 16 * MIB);
-      assertEqualMemory(moved);
-      const { zeroPages, rawPages, compressedPages, pendingPages, wireBytes } = moved.counters;
+      const transferResult = await transferPages(pair, 16 * MIB);
+      assertEqualMemory(transferResult);
+      const { zeroPages, rawPages, compressedPages, pendingPages, wireBytes } =
+        transferResult.counters;
       assert.deepEqual([zeroPages, rawPages, compressedPages, pendingPages], [1024, 3072, 0, 0]);
       assert.ok(wireBytes < 12 * MIB * 1.03, `${wireBytes} bytes`);
     } finally {

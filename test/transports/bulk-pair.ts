@@ -54,9 +54,9 @@ export interface PairOptions {
   readonly host?: string;
   readonly rdma?: RdmaPolicy;
   /** Allows zero-copy RDMA writes from region to region. */
-  readonly direct?: boolean;
+  readonly rdmaZeroCopy?: boolean;
   /** Allows zero-copy chunks over TCP. */
-  readonly tcpDirect?: boolean;
+  readonly tcpZeroCopy?: boolean;
   /** The source's keys. The target gets them with send and receive swapped. */
   readonly keys?: BulkKeys | null;
   /** Content caches of source and target. */
@@ -99,11 +99,11 @@ export async function pairUp(options: PairOptions): Promise<Pair> {
   const { ground = nativeGround(threads, caches) } = options;
   const { listening, dialling } = ground;
   const { host = ground.host } = options;
-  const shared = { windowBytes, chunkBytes, isTcpZeroCopy: options.tcpDirect ?? false };
+  const shared = { windowBytes, chunkBytes, isTcpZeroCopy: options.tcpZeroCopy ?? false };
   const target = listening.openLink({ ...shared, peer: 'a', keys: turned(keys) });
   const source = dialling.openLink({ ...shared, peer: 'b', keys });
-  target.setRdma(rdma, '', options.direct);
-  source.setRdma(rdma, '', options.direct);
+  target.setRdma(rdma, '', options.rdmaZeroCopy);
+  source.setRdma(rdma, '', options.rdmaZeroCopy);
   const lost: DwcpError[] = [];
   const accepted: BulkStream[] = [];
   const refused: RefusedConnections[] = [];
@@ -203,24 +203,24 @@ export function dialJoined(
   });
 }
 
-export interface Moved {
+export interface TransferResult {
   /** From the send to the last acknowledgement. */
   readonly tookMs: number;
   readonly counters: PageSendCounters;
   readonly sourceDigests: Uint8Array;
-  readonly landedMemory: Uint8Array;
-  readonly landedDigests: Uint8Array;
+  readonly receivedMemoryDigests: Uint8Array;
+  readonly receivedDigests: Uint8Array;
   /** How many pages the receiver reports as written, on a first and on a second query. */
   readonly toldPages: readonly [number, number];
 }
 
 /** Every fourth page is zero at the source; the target starts full, so that a zero must be written. */
-export async function move(
+export async function transferPages(
   pair: Pick<Pair, 'source' | 'target'> & { readonly ground?: Pair['ground'] },
   sizeBytes: number,
   onSent: () => void = () => {},
   transferId = 42,
-): Promise<Moved> {
+): Promise<TransferResult> {
   const { region, pageSet, digests, nowMs } = pair.ground ?? NATIVE_MEMORY;
   const from = region(sizeBytes, transferId, 4);
   const to = region(sizeBytes, transferId + 1, 0);
@@ -238,19 +238,19 @@ export async function move(
         return;
       }
       const { counters } = event;
-      const [landed, landedSince] = [pageSet(count), pageSet(count)];
-      for (const into of [landed, landedSince]) receiver.takeWrittenChunks(into);
-      const moved = {
+      const [written, writtenSince] = [pageSet(count), pageSet(count)];
+      for (const into of [written, writtenSince]) receiver.takeWrittenChunks(into);
+      const transferResult = {
         tookMs: nowMs() - begunMs,
         counters,
         sourceDigests: digests(from, count),
-        landedMemory: digests(to, count),
-        landedDigests: listDigests(receiver.digestTable()(0, count)),
-        toldPages: [landed.size(), landedSince.size()] as const,
+        receivedMemoryDigests: digests(to, count),
+        receivedDigests: listDigests(receiver.digestTable()(0, count)),
+        toldPages: [written.size(), writtenSince.size()] as const,
       };
       sender.close();
       receiver.close();
-      resolve(moved);
+      resolve(transferResult);
     });
     const begunMs = nowMs();
     sender.send(pages);
@@ -258,7 +258,13 @@ export async function move(
   });
 }
 
-export function assertEqualMemory(moved: Omit<Moved, 'toldPages'>): void {
-  assert.ok(Buffer.from(moved.sourceDigests).equals(moved.landedMemory), 'memory differs');
-  assert.ok(Buffer.from(moved.sourceDigests).equals(moved.landedDigests), 'digests differ');
+export function assertEqualMemory(transferResult: Omit<TransferResult, 'toldPages'>): void {
+  assert.ok(
+    Buffer.from(transferResult.sourceDigests).equals(transferResult.receivedMemoryDigests),
+    'memory differs',
+  );
+  assert.ok(
+    Buffer.from(transferResult.sourceDigests).equals(transferResult.receivedDigests),
+    'digests differ',
+  );
 }

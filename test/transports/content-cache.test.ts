@@ -31,23 +31,23 @@ import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, type Pair, pairUp } from './bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
-after(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
+after(() => rmSync(directory, { recursive: true }));
 
 test('a second migration to a host sends under a third of the bytes, even after both hosts restart', async () => {
   const image = imageOf(16 * MIB);
   const host = new Hosts('visits');
-  const first = await host.move(image);
+  const first = await host.transfer(image);
   assert.equal(first.duplicatePages, 0);
   assert.ok(first.wireBytes > 12 * MIB, `${first.wireBytes}`);
-  const second = await host.move(image);
+  const second = await host.transfer(image);
   assert.equal(second.duplicatePages, 3072);
   assert.equal(second.zeroPages, 1024);
   assert.ok(second.wireBytes < 0.05 * first.wireBytes, `${second.wireBytes}`);
   // A second guest that shares most of its memory with the first.
   const other = Buffer.from(image);
   randomBytes(MIB).copy(other, 0);
-  const third = await host.move(other);
+  const third = await host.transfer(other);
   assert.ok(third.duplicatePages >= 3072 - 256, `${third.duplicatePages}`);
   assert.ok(third.wireBytes < 0.3 * first.wireBytes, `${third.wireBytes}`);
 });
@@ -55,43 +55,43 @@ test('a second migration to a host sends under a third of the bytes, even after 
 test("a VM that migrates back to its former host finds its pages in that host's cache", async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('back');
-  await host.move(image);
-  const back = await host.move(image, { turned: true });
+  await host.transfer(image);
+  const back = await host.transfer(image, { turned: true });
   assert.equal(back.duplicatePages, 768);
 });
 
 test('hosts with different cache secrets send all pages, and the transfer succeeds', async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('strangers', { secrets: ['a'.repeat(32), 'b'.repeat(32)] });
-  await host.move(image);
-  const second = await host.move(image);
+  await host.transfer(image);
+  const second = await host.transfer(image);
   assert.equal(second.duplicatePages, 0);
 });
 
 test('cached pages that are corrupt on disk are rejected and sent in full', async () => {
   const image = imageOf(4 * MIB);
   const host = new Hosts('rot');
-  await host.move(image);
+  await host.transfer(image);
   for (const file of host.files(1, '.pages')) {
     const bytes = readFileSync(file);
     // One byte of every other page.
     for (let at = 17; at < bytes.length; at += 2 * PAGE_BYTES) bytes[at] = (bytes[at] ?? 0) ^ 1;
     writeFileSync(file, bytes);
   }
-  const second = await host.move(image);
+  const second = await host.transfer(image);
   assert.equal(second.duplicatePages, 768);
   const [, target] = host.last;
   assert.ok(target.corruptPages > 300, `${target.corruptPages}`);
   assert.equal(target.hits + target.corruptPages, 768);
   assert.equal(second.rawPages, target.corruptPages);
   // The pages that were resent in full have replaced the corrupt ones in the cache.
-  const third = await host.move(image);
+  const third = await host.transfer(image);
   assert.equal(third.duplicatePages, 768);
   assert.equal(host.last[1].corruptPages, 0);
 });
 
 test('the cache stays within its size limit on disk, and keeps the pages that are in use', async () => {
-  const dir = join(folder, 'bound');
+  const dir = join(directory, 'bound');
   const cache = openCache(dir, 'x'.repeat(32), 4 * MIB);
   const used = regionOf(imageOf(MIB));
   for (let round = 0; round < 12; round += 1) {
@@ -112,7 +112,7 @@ test('the cache stays within its size limit on disk, and keeps the pages that ar
 });
 
 test('caching a region leaves its holes unallocated', async () => {
-  const cache = openCache(join(folder, 'holes'), 'x'.repeat(32), 4 * MIB);
+  const cache = openCache(join(directory, 'holes'), 'x'.repeat(32), 4 * MIB);
   const region = createRegion({ name: 'sparse', sizeBytes: 64 * MIB });
   writeSync(region.fd, randomBytes(PAGE_BYTES), 0, PAGE_BYTES, 32 * MIB);
   const { blocks } = fstatSync(region.fd);
@@ -124,7 +124,7 @@ test('caching a region leaves its holes unallocated', async () => {
 });
 
 test('a flipped byte anywhere in the cache index loses at most the pages that it described', async () => {
-  const dir = join(folder, 'flips');
+  const dir = join(directory, 'flips');
   const secret = 'y'.repeat(32);
   const cache = openCache(dir, secret, MIB);
   cache.keep(regionOf(randomBytes(4 * PAGE_BYTES)));
@@ -149,7 +149,7 @@ test('a flipped byte anywhere in the cache index loses at most the pages that it
 });
 
 test('a torn tail of either cache file is ignored, at every length', async () => {
-  const dir = join(folder, 'torn');
+  const dir = join(directory, 'torn');
   const secret = 'z'.repeat(32);
   const cache = openCache(dir, secret, MIB);
   cache.keep(regionOf(randomBytes(3 * PAGE_BYTES)));
@@ -175,7 +175,7 @@ test('a torn tail of either cache file is ignored, at every length', async () =>
 });
 
 test("another tenant's cache, another format and a directory in use are each rejected with a specific error", async () => {
-  const dir = join(folder, 'refused');
+  const dir = join(directory, 'refused');
   const secret = 'v'.repeat(32);
   const cache = openCache(dir, secret, MIB);
   cache.keep(regionOf(randomBytes(PAGE_BYTES)));
@@ -202,12 +202,12 @@ test("another tenant's cache, another format and a directory in use are each rej
 });
 
 test('a secret that is short, missing or readable by others is refused', () => {
-  const options = { dir: join(folder, 'never'), maxBytes: MIB };
-  const secretFile = join(folder, 'short');
+  const options = { dir: join(directory, 'never'), maxBytes: MIB };
+  const secretFile = join(directory, 'short');
   assert.throws(() => openContentCache({ ...options, secretFile }), /cannot read the secret/);
   writeFileSync(secretFile, 'x'.repeat(31), { mode: 0o600 });
   assert.throws(() => openContentCache({ ...options, secretFile }), /must have 32 to 4096 bytes/);
-  const open = join(folder, 'open');
+  const open = join(directory, 'open');
   writeFileSync(open, 'x'.repeat(32), { mode: 0o644 });
   assert.throws(() => openContentCache({ ...options, secretFile: open }), /other users can read/);
 });
@@ -227,7 +227,7 @@ function regionOf(bytes: Buffer): NativeRegion {
 
 function openCache(dir: string, secret: string, maxBytes: number): NativeContentCache {
   const name = createHash('sha256').update(secret).digest('hex').slice(0, 16);
-  const secretFile = join(folder, `${name}.secret`);
+  const secretFile = join(directory, `${name}.secret`);
   writeFileSync(secretFile, `${secret}\n`, { mode: 0o600 });
   return openContentCache({ dir, maxBytes, secretFile });
 }
@@ -272,7 +272,7 @@ class Hosts {
   last: readonly [ContentCacheCounters, ContentCacheCounters] = [NONE, NONE];
 
   constructor(name: string, options: Partial<HostsOptions> = {}) {
-    this.#dirs = [join(folder, `${name}-a`), join(folder, `${name}-b`)];
+    this.#dirs = [join(directory, `${name}-a`), join(directory, `${name}-b`)];
     this.#secrets = options.secrets ?? ['s'.repeat(32), 's'.repeat(32)];
   }
 
@@ -282,7 +282,7 @@ class Hosts {
     return names.map((name) => join(dir, name));
   }
 
-  async move(image: Buffer, { turned = false } = {}): Promise<PageSendCounters> {
+  async transfer(image: Buffer, { turned = false } = {}): Promise<PageSendCounters> {
     const [from, to] = turned ? ([1, 0] as const) : ([0, 1] as const);
     const open = (host: 0 | 1): NativeContentCache =>
       openCache(this.#dirs[host], this.#secrets[host], 64 * MIB);
@@ -292,7 +292,7 @@ class Hosts {
       pair.source.setCodecPolicy({ kind: 'adaptive' });
       pair.source.shareContent();
       pair.target.shareContent();
-      const counters = await moved(pair, image);
+      const counters = await transferImage(pair, image);
       for (const cache of caches) await filled(cache);
       this.last = [countersOf(caches[0]), countersOf(caches[1])];
       return counters;
@@ -302,7 +302,7 @@ class Hosts {
   }
 }
 
-async function moved(pair: Pair, image: Buffer): Promise<PageSendCounters> {
+async function transferImage(pair: Pair, image: Buffer): Promise<PageSendCounters> {
   const count = image.length / PAGE_BYTES;
   const [from, to] = [regionOf(image), regionOf(Buffer.alloc(image.length))];
   const pages = createPageSet(count);
@@ -317,10 +317,16 @@ async function moved(pair: Pair, image: Buffer): Promise<PageSendCounters> {
         reject(event.error);
         return;
       }
-      const landedDigests = listDigests(receiver.digestTable()(0, count));
+      const receivedDigests = listDigests(receiver.digestTable()(0, count));
       const sourceDigests = digestPages(from, 0, count);
-      const landedMemory = digestPages(to, 0, count);
-      assertEqualMemory({ ...event, tookMs: 0, sourceDigests, landedMemory, landedDigests });
+      const receivedMemoryDigests = digestPages(to, 0, count);
+      assertEqualMemory({
+        ...event,
+        tookMs: 0,
+        sourceDigests,
+        receivedMemoryDigests,
+        receivedDigests,
+      });
       sender.close();
       receiver.close();
       resolve(event.counters);

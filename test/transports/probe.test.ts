@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../util/until.ts';
-import { assertEqualMemory, MIB, move, pairUp, someKeys } from './bulk-pair.ts';
+import { assertEqualMemory, MIB, pairUp, someKeys, transferPages } from './bulk-pair.ts';
 
 for (const keys of [null, someKeys()]) {
   const kind = keys === null ? 'unencrypted' : 'encrypted';
@@ -10,7 +10,7 @@ for (const keys of [null, someKeys()]) {
     t.after(() => pair.close());
     const probe = pair.source.probe?.(4 * MIB) ?? assert.fail('an idle link can be probed');
     assert.equal(pair.source.probe?.(MIB), null, 'one probe at a time');
-    const moving = move(pair, 4 * MIB);
+    const transfer = transferPages(pair, 4 * MIB);
     await until(() => probe.progress().deliveredBytes >= 4 * MIB, 'the filler is delivered');
     await until(() => pair.target.counters().wireBytesReceived >= 4 * MIB, 'the filler is read');
     assert.ok(probe.progress().rates.length > 0);
@@ -18,7 +18,7 @@ for (const keys of [null, someKeys()]) {
     assert.ok(pair.source.counters().wireBytesSent < 4.1 * MIB, 'only the filler was sent');
     probe.close();
     assert.equal(pair.source.probe?.(MIB), null, 'a probe would stall the pages');
-    assertEqualMemory(await moving);
+    assertEqualMemory(await transfer);
     assert.deepEqual(pair.lost, []);
   });
 }
@@ -28,9 +28,9 @@ test('a bandwidth probe tolerates the closing of its stream and of its link', as
   t.after(() => pair.close());
   const probe = pair.source.probe?.(64 * MIB) ?? assert.fail('an idle link can be probed');
   pair.streams[0]?.close();
-  const moving = move(pair, MIB);
+  const transfer = transferPages(pair, MIB);
   probe.close();
-  assertEqualMemory(await moving);
+  assertEqualMemory(await transfer);
   const last = pair.source.probe?.(MIB) ?? assert.fail('the other stream can be probed');
   pair.source.close();
   assert.deepEqual(last.progress(), { deliveredBytes: 0, rates: [] });

@@ -4,13 +4,13 @@ import { agreedRdma, rdmaFeatures, rdmaPlan, rdmaRequired } from '../../src/acto
 import type { LinkAgreement } from '../../src/protocols/link/handshake.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
-import { assertEqualMemory, MIB, move, pairUp } from './bulk-pair.ts';
+import { assertEqualMemory, MIB, pairUp, transferPages } from './bulk-pair.ts';
 
 // No RDMA device, emulated or not, has the address of loopback.
 test('streams that prefer RDMA fall back to TCP when it is unavailable, and report why', async () => {
   const pair = await pairUp({ streams: 2, rdma: 'prefer' });
   try {
-    assertEqualMemory(await move(pair, 8 * MIB));
+    assertEqualMemory(await transferPages(pair, 8 * MIB));
     for (const link of [pair.source, pair.target]) {
       // One stream may carry the whole move while the other still negotiates.
       await until(() => link.counters().streams >= 2 && link.counters().rdma.fallbacks >= 2);
@@ -63,8 +63,8 @@ test('transport auto uses RDMA if both hosts have it, and falls back without a w
   const off = { wish: 'off', why: '', isZeroCopy: false };
   const ring = { wish: 'prefer', why: '', isZeroCopy: false };
   assert.deepEqual(agreedRdma(plan, 'b', AGREEMENT), ring);
-  const direct = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
-  assert.deepEqual(agreedRdma(plan, 'b', direct), { ...ring, isZeroCopy: true });
+  const zeroCopyAgreement = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
+  assert.deepEqual(agreedRdma(plan, 'b', zeroCopyAgreement), { ...ring, isZeroCopy: true });
   // An earlier release would expect the whole region to be registered.
   const earlier = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
   assert.deepEqual(agreedRdma(plan, 'b', earlier), ring);
@@ -86,15 +86,15 @@ test('transport rdma reports which host lacks RDMA, and transport tcp does not l
 });
 
 test('requiring RDMA fails on a host without it, and rejects peers without it', () => {
-  const said = { transport: 'rdma', requireTransport: true } as const;
+  const settings = { transport: 'rdma', requireTransport: true } as const;
   assert.throws(
-    () => rdmaPlan(said, () => 'no device'),
+    () => rdmaPlan(settings, () => 'no device'),
     (error) =>
       error instanceof DwcpError &&
       error.code === 'ERR_DWCP_UNSUPPORTED' &&
       /no device/.test(error.message),
   );
-  const plan = rdmaPlan(said, () => null);
+  const plan = rdmaPlan(settings, () => null);
   assert.deepEqual(rdmaRequired(plan), ['rdma']);
-  assert.equal(agreedRdma(plan, 'b', AGREEMENT).wish, 'require');
+  assert.equal(agreedRdma(plan, 'b', AGREEMENT).policy, 'require');
 });

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { threadsFor } from '../../src/transports/native-bulk.ts';
 import { until } from '../util/until.ts';
-import { assertEqualMemory, MIB, move, pairUp, someKeys } from './bulk-pair.ts';
+import { assertEqualMemory, MIB, pairUp, someKeys, transferPages } from './bulk-pair.ts';
 
 /** The nanoseconds that each thread of this name has run. */
 function runTimesOf(name: string): readonly number[] {
@@ -37,7 +37,7 @@ test('on 128 cores, I/O threads are started as streams are added, up to the limi
     await pair.redial();
     await hasThreads('dwcp-io', Math.min(streams, 16));
   }
-  assertEqualMemory(await move(pair, 32 * MIB));
+  assertEqualMemory(await transferPages(pair, 32 * MIB));
   assert.deepEqual(runTimesOf('dwcp-encode'), []);
 });
 
@@ -49,7 +49,7 @@ test('encoding threads are started on demand, up to the limit', async (t) => {
   let transferId = 0;
   await until(async () => {
     transferId += 1;
-    assertEqualMemory(await move(pair, 32 * MIB, () => {}, transferId));
+    assertEqualMemory(await transferPages(pair, 32 * MIB, () => {}, transferId));
     return runTimesOf('dwcp-encode').length === 3;
   }, 'the transfers started the others');
 });
@@ -59,7 +59,7 @@ test('the measured lock time grows with a transfer, and excludes encryption and 
   t.after(() => pair.close());
   const heldMs = () => (pair.dialling.lockHeldMs?.() ?? 0) + (pair.listening.lockHeldMs?.() ?? 0);
   const beforeMs = heldMs();
-  await move(pair, 128 * MIB);
+  await transferPages(pair, 128 * MIB);
   const lockedMs = heldMs() - beforeMs;
   const workedMs = runTimesOf('dwcp-io').reduce((sum, ns) => sum + ns / 1e6, 0);
   assert.ok(lockedMs > 0 && lockedMs < workedMs / 2, `${lockedMs} of ${workedMs} ms`);

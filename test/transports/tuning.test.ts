@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { assertEqualMemory, MIB, move, type Pair, pairUp } from './bulk-pair.ts';
+import { assertEqualMemory, MIB, type Pair, pairUp, transferPages } from './bulk-pair.ts';
 
 const TUNINGS = [
   {
@@ -42,9 +42,9 @@ test('every page arrives exactly once when the chunk size changes during a trans
       if (count === 11) pair.source.setMaxBandwidth(200 * MIB);
     }, 5);
     try {
-      const moved = await move(pair, 64 * MIB);
+      const transferResult = await transferPages(pair, 64 * MIB);
       assert.ok(count > 10, `${count} changes`);
-      assertEqualMemory(moved);
+      assertEqualMemory(transferResult);
       const { chunksSent, chunksReinjected } = pair.source.counters();
       const { chunksWritten, chunksDuplicate } = pair.target.counters();
       assert.deepEqual([chunksReinjected, chunksDuplicate], [0, 0]);
@@ -57,12 +57,12 @@ test('every page arrives exactly once when the chunk size changes during a trans
 
 test('a tuning change counts as effective on a stream once a later chunk is acknowledged on that stream', async () => {
   await withPair(4, async (pair) => {
-    await move(pair, 8 * MIB);
+    await transferPages(pair, 8 * MIB);
     assert.equal(pair.source.tune({ ...TUNINGS[0], chunkBytes: 64 * 1024 }), null);
     const before = pair.source.tuning();
     assert.deepEqual([before.streams, before.effectiveStreams], [4, 0]);
     assert.equal(before.chunkBytes, 64 * 1024);
-    await move(pair, 64 * MIB, () => {}, 43);
+    await transferPages(pair, 64 * MIB, () => {}, 43);
     const after = pair.source.tuning();
     assert.ok(after.effectiveStreams >= 1 && after.effectiveUs > 0, JSON.stringify(after));
     for (const { congestionControl } of pair.source.lanes().lanes) {
@@ -75,9 +75,9 @@ test('the first chunk on each stream after a tuning change is small', async () =
   await withPair(4, async (pair) => {
     assert.equal(pair.source.tune({ ...TUNINGS[0], chunkBytes: MIB }), null);
     const before = pair.source.counters().chunksSent;
-    await move(pair, 4 * 32 * 1024);
+    await transferPages(pair, 4 * 32 * 1024);
     assert.equal(pair.source.counters().chunksSent - before, 4);
-    await move(pair, 4 * 32 * 1024, () => {}, 43);
+    await transferPages(pair, 4 * 32 * 1024, () => {}, 43);
     assert.equal(pair.source.counters().chunksSent - before, 5);
   });
 });
@@ -94,7 +94,7 @@ test('a congestion control algorithm that the kernel lacks is reported by errno,
 
 test("a link reports the kernel's round-trip time and busy time for its network path", async () => {
   await withPair(2, async (pair) => {
-    await move(pair, 64 * MIB);
+    await transferPages(pair, 64 * MIB);
     const facts = pair.source.pathFacts();
     assert.equal(facts.streams, 2);
     assert.ok(facts.rttUs > 0 && facts.busyUs > 0, JSON.stringify(facts));

@@ -64,7 +64,7 @@ interface Setting extends Partial<PairOptions> {
 /** Opens a transfer without streams. Every fourth page of the source is zero. */
 async function openTransfer(t: TestContext, setting: Setting = {}) {
   const { digestKey = DIGEST_KEY, isEmpty = false } = setting;
-  const pair = await pairUp({ streams: 0, chunkBytes: CHUNK_BYTES, tcpDirect: true, ...setting });
+  const pair = await pairUp({ streams: 0, chunkBytes: CHUNK_BYTES, tcpZeroCopy: true, ...setting });
   const from = createRegion({ name: 'from', sizeBytes: SIZE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: SIZE_BYTES });
   fillRegion(from, 1, 4);
@@ -81,7 +81,7 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   t.after(() => {
     for (const each of [sender, receiver, pair]) each.close();
   });
-  const hasNoGrant = setting.tcpDirect === false || digestKey === null;
+  const hasNoGrant = setting.tcpZeroCopy === false || digestKey === null;
   const all = createPageSet(PAGES);
   all.addAll();
   const send = (): Promise<unknown> => {
@@ -143,7 +143,7 @@ test('the first round is sent zero-copy, and the next round skips unchanged page
 });
 
 const COPYING: Record<string, Setting> = {
-  'to an older host': { tcpDirect: false },
+  'to an older host': { tcpZeroCopy: false },
   'without a digest key': { digestKey: null },
   'on an encrypted link': { keys: someKeys() },
 };

@@ -93,6 +93,6 @@ async function summaryOf(host: string, client: AdminClient): Promise<unknown> {
 }
 
 export function heldCopyIsCurrent(client: AdminClient): Promise<unknown> {
-  const look = async () => (await client.status()).heldMigrations[0]?.hold?.downtimeMs != null;
-  return until(look, 'the held copy is current', { retriesOn: anyError });
+  const poll = async () => (await client.status()).heldMigrations[0]?.hold?.downtimeMs != null;
+  return until(poll, 'the held copy is current', { retriesOn: anyError });
 }

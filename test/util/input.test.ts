@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { address, formatAddress } from '../../src/util/input/address.ts';
-import { accept, listOf, shown } from '../../src/util/input/form.ts';
 import { guestName, nodeId, shellQuote } from '../../src/util/input/name.ts';
-import { flag, whole, word } from '../../src/util/input/number.ts';
+import { flag, integerInRange, keyword } from '../../src/util/input/number.ts';
+import { formatValue, listOf, validateInput } from '../../src/util/input/validator.ts';
 
 test('VM names that libvirt and Proxmox allow are accepted', () => {
   const names = [
@@ -24,9 +24,9 @@ test('VM names that libvirt and Proxmox allow are accepted', () => {
 test('a name that is unusable as a file name or in a line of text is rejected with the naming rules', () => {
   const names = ['', ' ', '.', '..', 'a/b', '../../escape', 'new\nline', '\0', '\u2028', '\ud800'];
   for (const name of [...names, 'x'.repeat(241), 'é'.repeat(121), 42, null, undefined, {}]) {
-    assert.equal(guestName.read(name), null, shown(name));
+    assert.equal(guestName.read(name), null, formatValue(name));
   }
-  assert.throws(() => accept(guestName, 'the name of a guest', 'a/b'), {
+  assert.throws(() => validateInput(guestName, 'the name of a guest', 'a/b'), {
     code: 'ERR_DWCP_USAGE',
     message: 'the name of a guest cannot be "a/b"',
     hint: /"Web Server 01"/,
@@ -59,22 +59,29 @@ test('an address is parsed in every common notation', () => {
 });
 
 test('numeric strings are accepted as numbers, and letter case is ignored', () => {
-  const range = whole({ min: 1, max: 64 });
+  const range = integerInRange({ min: 1, max: 64 });
   assert.deepEqual(
     [range.read('4'), range.read(64), range.read('0x4'), range.read('')],
     [4, 64, null, null],
   );
-  assert.equal(word(['warn', 'error']).read('WARN'), 'warn');
+  assert.equal(keyword(['warn', 'error']).read('WARN'), 'warn');
   assert.deepEqual([flag.read('true'), flag.read(false), flag.read('yes')], [true, false, null]);
   assert.deepEqual(listOf(nodeId).read(['a', 'b b']), null);
 });
 
 test('no input makes a validator throw or produce a long error message', () => {
-  const forms = [guestName, nodeId, address, flag, whole({ min: 0, max: 9 }), listOf(nodeId)];
+  const forms = [
+    guestName,
+    nodeId,
+    address,
+    flag,
+    integerInRange({ min: 0, max: 9 }),
+    listOf(nodeId),
+  ];
   fc.assert(
     fc.property(fc.anything(), fc.constantFrom(...forms), (value, form) => {
       form.read(value);
-      assert.ok(shown(value).length < 100);
+      assert.ok(formatValue(value).length < 100);
     }),
     { examples: [[{ toString: {} }, flag]] },
   );

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { begin, callEach, runPlainSteps } from '../../src/util/steps.ts';
 
 test('steps run one after another, and the first failure stops the sequence', async () => {
@@ -15,7 +15,7 @@ test('steps run one after another, and the first failure stops the sequence', as
     });
   });
   await assert.rejects(
-    promised((done) => runPlainSteps(steps, done)),
+    toPromise((done) => runPlainSteps(steps, done)),
     error,
   );
   assert.deepEqual(seen, ['ask 1', 'answer 1', 'ask 2', 'answer 2']);
@@ -29,6 +29,6 @@ test('a programming error in a step is rethrown', () => {
 test('a call started with begin() delivers its result, whether it completes before or after it is awaited', async () => {
   const early = begin<number>((done) => done(succeeded(1)));
   const late = begin<number>((done) => setImmediate(done, succeeded(2)));
-  const waits = [early, late].map((steps) => promised((done) => runPlainSteps(steps, done)));
+  const waits = [early, late].map((steps) => toPromise((done) => runPlainSteps(steps, done)));
   assert.deepEqual(await Promise.all(waits), [1, 2]);
 });

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { countingSleep } from '../../src/system/sleep-time.ts';
+import { clockIncludingSuspend } from '../../src/system/sleep-time.ts';
 
 test('the clock includes time that the host was suspended, and ignores changes to the wall clock', () => {
   const kernel = { awake: 5, slept: 0, set: 0 };
-  const nowUs = countingSleep({
+  const nowUs = clockIncludingSuspend({
     awakeUs: () => kernel.awake,
     wallUs: () => 1e15 + kernel.awake + kernel.slept + kernel.set,
     sinceBootUs: () => 1e9 + kernel.awake + kernel.slept,

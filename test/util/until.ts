@@ -28,15 +28,15 @@ const observers = new Set<() => unknown>();
  * error shows the last result of `look`, what `seen` returns, and the state of running clusters.
  */
 export async function until<T>(
-  look: () => T | Promise<T>,
-  what: string = String(look),
+  poll: () => T | Promise<T>,
+  what: string = String(poll),
   { withinMs = WITHIN_MS, everyMs, seen, retriesOn }: UntilOptions = {},
 ): Promise<Truthy<T>> {
   const startMs = performance.now();
   for (;;) {
     let last: unknown;
     try {
-      last = await look();
+      last = await poll();
       if (last) return last as Truthy<T>;
     } catch (error) {
       if (!retriesOn?.(error)) throw error;
@@ -56,13 +56,13 @@ export async function until<T>(
 
 /** Waits until `look` returns a value that deeply equals `expected`. */
 export async function untilEqual<T>(
-  look: () => T | Promise<T>,
+  poll: () => T | Promise<T>,
   expected: T,
   what: string,
 ): Promise<void> {
   let actual: T | undefined;
   const isEqual = async (): Promise<boolean> => {
-    actual = await look();
+    actual = await poll();
     return isDeepStrictEqual(actual, expected);
   };
   await until(isEqual, what, { seen: () => ({ actual, expected }) });

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { cephNameOf } from '../../src/protocols/libvirt/disks/domain-disks.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
-import { cephImageOf, cephName, shownName } from '../../src/protocols/vmm/disks/ceph-names.ts';
+import { cephImageOf, cephName, displayName } from '../../src/protocols/vmm/disks/ceph-names.ts';
 
 const NAMED = {
   pool: 'vms',
@@ -25,7 +25,7 @@ test("QEMU's names and libvirt's XML for one Ceph image all parse to the same va
     cephNameOf(parseXml(xml)) ?? '',
   ]) {
     assert.deepEqual(cephImageOf(name), { ...NAMED, monitors: '[fd00::1]:3300' });
-    assert.equal(shownName(name), 'vms/team/db');
+    assert.equal(displayName(name), 'vms/team/db');
   }
 });
 

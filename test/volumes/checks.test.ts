@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
-import { unanswered } from '../../src/actors/calls.ts';
+import { noAnswerError } from '../../src/actors/calls.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
 import { answerPeer } from '../../src/actors/volumes/comparison.ts';
 import {
@@ -12,7 +12,11 @@ import {
   answerAboutTarget,
   refuseUsedTargets,
 } from '../../src/actors/volumes/target-users.ts';
-import { HostVolumes, VOLUMES, type VolumesParts } from '../../src/actors/volumes/volumes.ts';
+import {
+  HostVolumes,
+  VOLUMES,
+  type VolumesDependencies,
+} from '../../src/actors/volumes/volumes.ts';
 import { domainFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
@@ -20,7 +24,7 @@ import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeHost } from '../../src/ports/volumes.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import { promised } from '../../src/util/promised.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
 import { until } from '../util/until.ts';
@@ -29,7 +33,7 @@ const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-checks-'));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 const real = realVolumeHost();
 const run = <T>(steps: Steps<T>): Promise<T> =>
-  promised((done) => runSteps(real.clock, steps, done));
+  toPromise((done) => runSteps(real.clock, steps, done));
 const LUNS: Readonly<Record<string, string>> = {
   'a/dev/sdb': 'wwid:naa.1',
   'b/dev/sdc': 'wwid:naa.1',
@@ -102,7 +106,7 @@ function startCluster() {
   const on = (self: string): HostVolumes => {
     const links = { featuresOf: () => [VOLUMES] };
     const random = { bytes: () => [] };
-    const parts = {
+    const dependencies = {
       self,
       applied: { machine },
       ownership: { propose },
@@ -114,13 +118,13 @@ function startCluster() {
     return new HostVolumes(
       actors as unknown as ActorHost,
       hostOf(self),
-      parts as unknown as VolumesParts,
+      dependencies as unknown as VolumesDependencies,
     );
   };
   return {
     running,
     start: (vm: string, spec: DomainSpec, host: string): Promise<void> =>
-      promised((done) => on(host).checkBoot(vm, spec, done)),
+      toPromise((done) => on(host).checkBoot(vm, spec, done)),
     async runOnA(
       vm: string,
       file: string,
@@ -202,9 +206,9 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
     const ask: AskHosts = function* (hosts, question) {
       const answers = new Map<string, unknown>();
       for (const host of hosts) {
-        const said =
-          host === silent ? unanswered(host) : yield* answerAboutTarget(hostOf(host), question);
-        answers.set(host, said);
+        const reply =
+          host === silent ? noAnswerError(host) : yield* answerAboutTarget(hostOf(host), question);
+        answers.set(host, reply);
       }
       return answers;
     };

@@ -8,18 +8,18 @@ import { after, test } from 'node:test';
 import { issuedNames } from '../../src/hypervisors/vmm/volumes/devices.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import { findVolume, identify } from '../../src/hypervisors/vmm/volumes/inspect.ts';
-import { OneAtATime } from '../../src/hypervisors/vmm/volumes/one-at-a-time.ts';
+import { KeyedSerialQueue } from '../../src/hypervisors/vmm/volumes/keyed-serial-queue.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import type { FoundVolume, ProbePurpose, VolumeIdentity } from '../../src/ports/volumes.ts';
 import {
   areComparable,
+  compareVolumeIdentity,
   mayHold,
   needsRenewal,
   overlaps,
-  recognise,
 } from '../../src/protocols/volumes/identity.ts';
-import { isLeftDevice } from '../../src/protocols/volumes/overwrite.ts';
-import { promised } from '../../src/util/promised.ts';
+import { isUnchangedFormerDevice } from '../../src/protocols/volumes/overwrite.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
 
@@ -27,7 +27,7 @@ const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-volumes-'));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 const host = realVolumeHost();
 const run = <T>(steps: Steps<T>): Promise<T> =>
-  promised((done) => runSteps(host.clock, steps, done));
+  toPromise((done) => runSteps(host.clock, steps, done));
 const find = (name: string) => run(findVolume(host, join(root, name)));
 
 function write(name: string, text = 'data'): string {
@@ -45,7 +45,7 @@ test('a probe file identifies an image under any path, and does not match a copy
   fs.symlinkSync('pool/a.raw', join(root, 'link'));
   fs.cpSync(join(root, 'pool'), join(root, 'copy'), { recursive: true });
   const found = await Promise.all(['link', 'copy/a.raw', write('pool/b.raw'), 'none'].map(find));
-  const verdicts = found.map((each) => recognise(identity, each));
+  const verdicts = found.map((each) => compareVolumeIdentity(identity, each));
   assert.deepEqual(verdicts, ['same', 'different', 'different', 'missing']);
   assert.equal(fs.readFileSync(join(root, 'link'), 'utf8'), 'data');
 });
@@ -59,15 +59,15 @@ test('an equal inode does not prove identity, and a storage snapshot lacks the n
   await probe(write('c.raw'));
   const snapshot = await find('c.raw');
   const identity = await probe('c.raw', 'migration');
-  assert.equal(recognise(identity, snapshot), 'different');
-  assert.equal(recognise({ ...identity, probe: null }, snapshot), 'unknown');
+  assert.equal(compareVolumeIdentity(identity, snapshot), 'different');
+  assert.equal(compareVolumeIdentity({ ...identity, probe: null }, snapshot), 'unknown');
 });
 
 test("concurrent dry runs keep each other's probes, and never displace the probe recorded in the log", async () => {
   const logged = await probe(write('d.raw'));
   await Promise.all(Array.from({ length: 34 }, () => probe('d.raw', 'migration')));
   const found = await find('d.raw');
-  assert.deepEqual([recognise(logged, found), found?.probes?.length], ['same', 33]);
+  assert.deepEqual([compareVolumeIdentity(logged, found), found?.probes?.length], ['same', 33]);
 });
 
 test('a deleted probe file needs renewal for its own image, but not for a different file', async () => {
@@ -112,7 +112,7 @@ test('a large device that was written to needs --overwrite, even if its sampled 
   const evidence = { found, samples, sources: [], sourceEpoch: 2, usedAs: null };
   const isLeft = (writes: string, mayOverwrite: boolean): boolean => {
     const record = { state: 'left', epoch: 2, label: '', samples: 's', writes } as ImageRecord;
-    return isLeftDevice(copiedDisk({ mayOverwrite }), record, evidence);
+    return isUnchangedFormerDevice(copiedDisk({ mayOverwrite }), record, evidence);
   };
   assert.deepEqual(
     [isLeft('2', false), isLeft('1', false), isLeft('1', true)],
@@ -121,7 +121,7 @@ test('a large device that was written to needs --overwrite, even if its sampled 
 });
 
 test('hung storage gets only one pending call, and does not block other storage', async () => {
-  const calls = new OneAtATime();
+  const calls = new KeyedSerialQueue();
   let begun = 0;
   for (const _ of 'abcd') void calls.run('nfs', () => new Promise(() => void ++begun));
   assert.equal(await calls.run('local', async () => begun), 1);
@@ -144,10 +144,10 @@ test('a LUN has the same identity through multipath, and overlaps only with its 
   const { identity: disk } = await device('sda', lun(1));
   await device('sdb', lun(1));
   assert.equal(
-    recognise(disk, await device('dm-0', { 'dm/uuid': 'mpath-3' }, 'sda', 'sdb')),
+    compareVolumeIdentity(disk, await device('dm-0', { 'dm/uuid': 'mpath-3' }, 'sda', 'sdb')),
     'same',
   );
-  assert.equal(recognise(disk, await device('sdc', lun(2))), 'different');
+  assert.equal(compareVolumeIdentity(disk, await device('sdc', lun(2))), 'different');
   const { identity: first } = await device('sda/sda1', { start: 2048 });
   const { identity: second } = await device('sda/sda2', { start: 20480 });
   assert.deepEqual([overlaps(disk, first), overlaps(first, second)], [true, false]);
@@ -157,8 +157,11 @@ test('a logical volume keeps its identity when snapshotted, and has a different 
   await Promise.all([device('sdd', lun(3)), device('sde', lun(4))]);
   const { identity } = await device('dm-1', volume('a'), 'sdd');
   await device('dm-2', volume('a-real'), 'sdd');
-  assert.equal(recognise(identity, await device('dm-3', volume('a'), 'dm-2')), 'same');
-  assert.equal(recognise(identity, await device('dm-4', volume('a'), 'sde')), 'different');
+  assert.equal(compareVolumeIdentity(identity, await device('dm-3', volume('a'), 'dm-2')), 'same');
+  assert.equal(
+    compareVolumeIdentity(identity, await device('dm-4', volume('a'), 'sde')),
+    'different',
+  );
   assert.equal(overlaps(identity, (await device('dm-5', volume('b'), 'sdd')).identity), false);
 });
 

@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { ShelfParts } from '../../src/actors/consensus/shelf.ts';
+import type { ShelfDependencies } from '../../src/actors/consensus/shelf.ts';
 import { VolumeRegistry } from '../../src/actors/volumes/registry.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
@@ -49,26 +49,33 @@ function runVm(t: TestContext, isShared: boolean) {
     documents.overwrite(put.key, put.text);
     done(succeeded({ ok: true }));
   };
-  const parts = { self: 'a', applied: { machine }, ownership: { propose }, random: systemRandom() };
-  const registry = new VolumeRegistry(parts as unknown as ShelfParts, host, () => assert.fail());
+  const dependencies = {
+    self: 'a',
+    applied: { machine },
+    ownership: { propose },
+    random: systemRandom(),
+  };
+  const registry = new VolumeRegistry(dependencies as unknown as ShelfDependencies, host, () =>
+    assert.fail(),
+  );
   const guest = { reference: { name: 'vm', kind: 'qemu' } } as Guest;
   const images = [{ drive: 'vda', file, format: 'raw', backingFiles: [], isShared }];
   /** Lets a minute pass, and returns the work of the look that is then due. */
-  const look = async (): Promise<{ finds: number; records: number }> => {
+  const inspect = async (): Promise<{ finds: number; records: number }> => {
     Object.assign(counts, { minutes: counts.minutes + 1, finds: 0, records: 0 });
     registry.keepCurrent(guest, images);
     const { readings } = counts;
     await until(() => counts.readings > readings, 'the next look is scheduled');
     return { finds: counts.finds, records: counts.records };
   };
-  return { look, probe: join(root, '.disk.dwcp') };
+  return { look: inspect, probe: join(root, '.disk.dwcp') };
 }
 
 for (const isShared of [true, false]) {
   test(`an unchanged ${isShared ? 'shared' : 'local'} file is not examined again`, async (t) => {
-    const { look } = runVm(t, isShared);
-    assert.equal((await look()).records, 1);
-    assert.deepEqual(await look(), { finds: 0, records: 0 });
+    const { look: inspect } = runVm(t, isShared);
+    assert.equal((await inspect()).records, 1);
+    assert.deepEqual(await inspect(), { finds: 0, records: 0 });
   });
 }
 
@@ -83,10 +90,10 @@ const DAMAGE: Readonly<Record<string, (probe: string) => void>> = {
 
 for (const [how, damage] of Object.entries(DAMAGE)) {
   test(`a probe file that is ${how} is renewed at the next poll`, async (t) => {
-    const { look, probe } = runVm(t, true);
-    await look();
+    const { look: inspect, probe } = runVm(t, true);
+    await inspect();
     damage(probe);
-    assert.equal((await look()).records, 1);
-    assert.deepEqual(await look(), { finds: 0, records: 0 });
+    assert.equal((await inspect()).records, 1);
+    assert.deepEqual(await inspect(), { finds: 0, records: 0 });
   });
 }

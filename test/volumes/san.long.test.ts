@@ -70,7 +70,7 @@ async function start(vm: string, file: string, isShared = false, device = ''): P
   await on('a').startVm(vm, 'a');
 }
 
-async function move(vm: string, { to = 'b', ...options }: Partial<MigrateOptions> = {}) {
+async function migrate(vm: string, { to = 'b', ...options }: Partial<MigrateOptions> = {}) {
   await settled(cluster);
   return on(to === 'b' ? 'a' : 'b').migrate(
     vm,
@@ -81,7 +81,7 @@ async function move(vm: string, { to = 'b', ...options }: Partial<MigrateOptions
 
 /** Returns the options that the refusal's hint advises first. */
 async function refused(vm: string, options: Partial<MigrateOptions>, why: RegExp) {
-  const { message, hint } = await move(vm, options).then(
+  const { message, hint } = await migrate(vm, options).then(
     () => assert.fail(`${vm} has migrated`),
     (error: DwcpError) => error,
   );
@@ -99,7 +99,7 @@ test("a SAN volume is never copied onto itself, and following the error's hint m
   );
   await refused('san', overwriting(local('lun')), /holds data/);
   const advised = await refused('san', { diskChoices: { vda: local('lun') } }, /holds data/);
-  const { disks, warnings } = await move('san', advised);
+  const { disks, warnings } = await migrate('san', advised);
   assert.deepEqual(disks, []);
   assert.match(warnings.join(), /lun is not proven to be the same volume on a and b/);
   assertHolds('b', 'lun', DATA);
@@ -117,10 +117,10 @@ test('following the hints migrates a VM to a blank volume instead of one with da
   await start('lv', local('lv'));
   const sharing = await refused('lv', overwriting(local('lv')), /holds data/);
   await refused('lv', sharing, /on b that path holds other data/);
-  await move('lv', await refused('lv', { diskChoices: { vda: local('free') } }, /block device/));
+  await migrate('lv', await refused('lv', { diskChoices: { vda: local('free') } }, /block device/));
   assertHolds('b', 'lv', OTHER);
   assertHolds('b', 'free', DATA);
-  assert.equal((await move('lv', { to: 'a', disks: 'auto' })).disks[0]?.file, local('lv'));
+  assert.equal((await migrate('lv', { to: 'a', disks: 'auto' })).disks[0]?.file, local('lv'));
   fs.writeFileSync(at('b', 'free'), OTHER, { flag: 'r+' });
   await refused('lv', { disks: 'auto' }, /holds data/);
 });
@@ -130,7 +130,7 @@ test("a file that is proven shared needs no declaration, and cannot be another V
   fs.writeFileSync(file, DATA);
   fs.linkSync(file, `${file}.link`);
   await start('found', file);
-  const { disks, warnings } = await move('found');
+  const { disks, warnings } = await migrate('found');
   assert.deepEqual([disks, warnings], [[], []]);
   await settled(cluster);
   await on('b').stopVm('found', true);

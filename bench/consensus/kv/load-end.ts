@@ -3,7 +3,7 @@
  * `fork`.
  */
 import { KvClient } from './client.ts';
-import { keyOf, type LoadFigures, type LoadPlan, madeValue, runLoad } from './load.ts';
+import { generateValue, keyOf, type LoadFigures, type LoadPlan, runLoad } from './load.ts';
 
 export interface ClientPlan extends LoadPlan {
   readonly address: string;
@@ -22,7 +22,7 @@ process.on('message', (plan: ClientPlan) => {
   const issue = (operation: number, done: (error: Error | null) => void): void => {
     const key = keyOf(operation);
     if (plan.operation === 'put') {
-      client.put({ key, value: madeValue(operation, plan.valueBytes) }, done);
+      client.put({ key, value: generateValue(operation, plan.valueBytes) }, done);
       return;
     }
     const isSerializable = plan.operation === 'serializableRange';

@@ -79,7 +79,7 @@ export function allKeys(): readonly Buffer[] {
 /**
  * A value that starts with the operation's number. All other bytes are derived from that number.
  */
-export function madeValue(operation: number, bytes: number): Buffer {
+export function generateValue(operation: number, bytes: number): Buffer {
   const value = Buffer.allocUnsafe(bytes).fill((operation % 251) + 1);
   value.writeBigUInt64BE(BigInt(operation));
   return value;

@@ -10,12 +10,12 @@ import { type Mount, SOURCES } from './software.ts';
 import { REMOVE_CGROUP } from './workspace.ts';
 
 /** Root on a host is root on this kernel, but may not touch its modules, clock, log or power. */
-const DROPPED = [
+const DROPPED_CAPABILITIES = [
   ...['sys_module', 'sys_time', 'sys_boot', 'sys_rawio', 'syslog', 'wake_alarm'],
   ...['mac_admin', 'mac_override', 'audit_control', 'audit_read'],
 ];
 const AS_HOST_ROOT = [
-  ...['setpriv', `--bounding-set=${DROPPED.map((name) => `-${name}`).join()}`],
+  ...['setpriv', `--bounding-set=${DROPPED_CAPABILITIES.map((name) => `-${name}`).join()}`],
   ...['env', '-i', 'PATH=/usr/local/bin:/usr/sbin:/usr/bin', 'HOME=/root', 'LANG=C.UTF-8'],
 ];
 
@@ -59,12 +59,12 @@ export class Container {
       ...[base, directory, ...mounts.flatMap(({ from, to, mode }) => [from, to, mode])],
     ];
     const child = spawn(program, args, { detached: true });
-    const complaints = child.stderr.toArray();
+    const stderrChunks = child.stderr.toArray();
     this.#ended = once(child, 'exit').then(() => {
       this.#pid = null;
     });
     const pid = Number(await Promise.race([once(child.stdout, 'data'), this.#ended]));
-    if (!pid) throw new Error(`host ${name} did not boot: ${(await complaints).join('')}`);
+    if (!pid) throw new Error(`host ${name} did not boot: ${(await stderrChunks).join('')}`);
     this.#pid = pid;
     network.plug(number, pid);
     child.stdin.end('\n');

@@ -69,7 +69,7 @@ export async function buildDomain(
   const { memoryBytes = (isLinux ? (plan.uefi ? 256 : 128) : 16) * MIB } = plan;
   const boot = await (isLinux ? linux : firmware)(shared, plan, memoryBytes);
   const backing = `<memoryBacking><source type='${sharedRam}'/><access mode='shared'/></memoryBacking>`;
-  const card = `<interface type='bridge'><source bridge='br0'/><model type='virtio'/><driver name='qemu'/><rom enabled='no'/></interface>`;
+  const nic = `<interface type='bridge'><source bridge='br0'/><model type='virtio'/><driver name='qemu'/><rom enabled='no'/></interface>`;
   const tpm = `<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>`;
   return `<domain type='qemu'>
   <name>${name}</name>
@@ -82,7 +82,7 @@ export async function buildDomain(
     <memballoon model='none'/>
     <serial type='file'><source path='${serialPath(name)}' append='on'/></serial>
     ${plan.disk === undefined ? '' : await disk(host, imageOf(plan), plan.disk, isLinux)}
-    ${address === undefined ? '' : card}${plan.tpm ? tpm : ''}${plan.devices ?? ''}
+    ${address === undefined ? '' : nic}${plan.tpm ? tpm : ''}${plan.devices ?? ''}
   </devices>
 </domain>
 `;

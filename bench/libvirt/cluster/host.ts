@@ -27,7 +27,7 @@ export const QEMU_UID = 64_055;
 const DAEMON_SOCKETS = ['libvirtd.socket', 'libvirtd-ro.socket', 'libvirtd-admin.socket'];
 const FIRST_TCP_PORT = 16_508;
 const OVER_SSH = ['bash', '-c', 'exec ssh emulated "$(printf "%q " "$@")"', 'bash'];
-const SLOWLY = { withinMs: 900_000, everyMs: 100 };
+const SLOW_POLLING = { withinMs: 900_000, everyMs: 100 };
 
 export class LabHost {
   readonly name: string;
@@ -55,7 +55,7 @@ export class LabHost {
     await this.#container.start();
     const booted = ['sh', '-c', 'systemctl is-system-running --wait | grep -E "running|degraded"'];
     const succeeds = (command: readonly string[]) => execute(command).catch(() => null);
-    await until(() => succeeds(this.#container.wrap(booted)), `${this.name} boots`, SLOWLY);
+    await until(() => succeeds(this.#container.wrap(booted)), `${this.name} boots`, SLOW_POLLING);
     if (!this.#isEmulated) return;
     const script = readFileSync(join(SOURCES, 'emulate.sh'), 'utf8');
     await execute(
@@ -69,7 +69,11 @@ export class LabHost {
         `${EXCHANGE}/${this.name}.raw`,
       ]),
     );
-    await until(() => succeeds([...this.prefix, ...booted]), `${this.name} boots in QEMU`, SLOWLY);
+    await until(
+      () => succeeds([...this.prefix, ...booted]),
+      `${this.name} boots in QEMU`,
+      SLOW_POLLING,
+    );
   }
 
   /** A power cut, except that no write in this machine's page cache is lost. */
@@ -80,8 +84,8 @@ export class LabHost {
   /** An orderly shutdown. After a reboot, too, the host stays off until `powerOn`. */
   async shutDown(how: 'poweroff' | 'reboot' = 'poweroff'): Promise<void> {
     // The shutdown may end the command before it has exited.
-    const said = await this.run('systemctl', how).catch(String);
-    await until(() => !this.isOn, `${this.name} shuts down ${said}`, SLOWLY);
+    const output = await this.run('systemctl', how).catch(String);
+    await until(() => !this.isOn, `${this.name} shuts down ${output}`, SLOW_POLLING);
   }
 
   /**

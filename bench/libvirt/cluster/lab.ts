@@ -13,7 +13,7 @@ import { buildDomain, type DomainPlan, serialFile, serialOutput } from './domain
 import { FENCING_COMMAND, serveFencing } from './fencing.ts';
 import { EXCHANGE, LabHost, SHARED } from './host.ts';
 import { type Network, type NetworkKind, startNetwork } from './network.ts';
-import { linkCheckout, pretendNfs, provision } from './provision.ts';
+import { fakeNfsMount, linkCheckout, provision } from './provision.ts';
 import {
   CHECKOUT_MOUNTS,
   debianPackage,
@@ -113,19 +113,19 @@ export class LibvirtCluster {
   }
 
   host(name: string): LabHost {
-    return present(
+    return requirePresent(
       this.hosts.find((host) => host.name === name),
       `host ${name}`,
     );
   }
 
   get network(): Network {
-    return present(this.#network, 'network');
+    return requirePresent(this.#network, 'network');
   }
 
   /** Available once `settled` has seen that host. */
   client(name: string): AdminClient {
-    return present(this.#agents.get(name), `agent ${name}`).client;
+    return requirePresent(this.#agents.get(name), `agent ${name}`).client;
   }
 
   dwcp(name: string, ...args: readonly string[]): Promise<string> {
@@ -285,7 +285,7 @@ export class LibvirtCluster {
     for (const host of this.hosts) {
       provision(host, this.hosts);
       if (dwcp === 'checkout') linkCheckout(host);
-      if (nfs) pretendNfs(host, SHARED);
+      if (nfs) fakeNfsMount(host, SHARED);
       this.#cleanUps.push(() => host.powerOff());
     }
     const fencing = serveFencing(this.hosts);
@@ -336,7 +336,7 @@ async function all<T, R>(items: readonly T[], work: (item: T) => R): Promise<Awa
   return await Promise.all(running);
 }
 
-function present<T>(value: T | null | undefined, what: string): T {
+function requirePresent<T>(value: T | null | undefined, what: string): T {
   if (value === null || value === undefined) throw new Error(`the lab has no ${what}`);
   return value;
 }

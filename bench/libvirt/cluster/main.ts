@@ -39,6 +39,6 @@ async function runBeside(lab: LibvirtCluster): Promise<number> {
   return status ?? 1;
 }
 
-function shellLine(words: readonly string[]): string {
-  return words.map((word) => `'${word.replaceAll("'", `'\\''`)}'`).join(' ');
+function shellLine(args: readonly string[]): string {
+  return args.map((arg) => `'${arg.replaceAll("'", `'\\''`)}'`).join(' ');
 }

@@ -31,8 +31,8 @@ export async function startNetwork(kind: NetworkKind): Promise<Network> {
     detached: true,
   });
   const ended = once(holder, 'exit');
-  const [said] = await Promise.race([once(holder.stdout, 'data'), ended]);
-  if (String(said) !== 'ready\n') throw new Error('cannot make a network namespace');
+  const [output] = await Promise.race([once(holder.stdout, 'data'), ended]);
+  if (String(output) !== 'ready\n') throw new Error('cannot make a network namespace');
   const center = holder.pid as number;
   const stop = async (): Promise<void> => {
     holder.stdin.end();

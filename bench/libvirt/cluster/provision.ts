@@ -37,7 +37,7 @@ function exposeDaemon(host: LabHost): void {
 }
 
 /** Makes libvirtd take `directory` for NFS, before the first boot. */
-export function pretendNfs(host: LabHost, directory: string): void {
+export function fakeNfsMount(host: LabHost, directory: string): void {
   const library = '/etc/as-nfs.so';
   execFileSync('g++', ['-shared', '-fPIC', '-o', host.file(library), join(SOURCES, 'as-nfs.cc')]);
   host.write(

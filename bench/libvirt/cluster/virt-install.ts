@@ -53,10 +53,10 @@ export async function readLedger(host: LabHost, image: string): Promise<Ledger> 
 /** Resolves once the guest has checked and rewritten its disk. Rejects if a check ever failed. */
 export async function keepsWriting(host: LabHost, image: string): Promise<Ledger> {
   const { writes } = await readLedger(host, image);
-  const look = async (): Promise<Ledger | false> => {
+  const poll = async (): Promise<Ledger | false> => {
     const ledger = await readLedger(host, image);
     if (ledger.mismatches > 0) throw new Error(`${image} has lost a write, or has two writers`);
     return ledger.writes >= writes + 2 && ledger;
   };
-  return await until(look, `the guest writes to ${image}`, { everyMs: 250, withinMs: 300_000 });
+  return await until(poll, `the guest writes to ${image}`, { everyMs: 250, withinMs: 300_000 });
 }

@@ -44,15 +44,15 @@ export class Estimates {
 
   /** Parses the range from the text that the web UI shows, so that its rounding is measured too. */
   async watch<T>(
-    move: (onProgress: (progress: MigrationProgress) => void) => Promise<T>,
+    migrate: (onProgress: (progress: MigrationProgress) => void) => Promise<T>,
   ): Promise<T> {
-    const teller = new MigrationStoryBuilder();
+    const storyBuilder = new MigrationStoryBuilder();
     let shown: Interval | undefined;
-    const receipt = await move((progress) => {
+    const receipt = await migrate((progress) => {
       const status = { ...progress, ...UNDER_WAY };
       const nowMs = performance.now();
       const [, low, high] =
-        /^Ends in (\d+) to (\d+) s/.exec(teller.tell(status, nowMs).sentence) ?? [];
+        /^Ends in (\d+) to (\d+) s/.exec(storyBuilder.tell(status, nowMs).sentence) ?? [];
       if (high) shown ??= { low: nowMs + 1000 * Number(low), high: nowMs + 1000 * Number(high) };
     });
     const endMs = performance.now();

@@ -12,7 +12,7 @@ import {
 } from '../../../src/ports/placement.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { clientOf } from '../../cluster.ts';
-import { ended, found } from '../agents.ts';
+import { pollUntilFound, waitForPlanEnd } from '../agents.ts';
 import { Estimates } from './estimates.ts';
 
 export const DESTINATIONS: readonly string[] = ['b', 'c'];
@@ -30,8 +30,10 @@ export class Evacuations {
   }
 
   warmUp(): Promise<number> {
-    return this.#timed(({ moves }) =>
-      Promise.all(DESTINATIONS.map((host) => this.#inTurn(moves.filter(({ to }) => to === host)))),
+    return this.#timed(({ moves: migrations }) =>
+      Promise.all(
+        DESTINATIONS.map((host) => this.#inTurn(migrations.filter(({ to }) => to === host))),
+      ),
     );
   }
 
@@ -39,15 +41,15 @@ export class Evacuations {
     const source = clientOf(this.#cluster, 'a');
     return this.#timed(async ({ id }) => {
       await source.runPlan(id);
-      const { moves } = await ended(source, id);
+      const { moves: migrationList } = await waitForPlanEnd(source, id);
       const migrations = await source.migrations();
-      for (const move of moves) {
-        assert(move.state === 'moved', `${move.vm}: ${move.problem?.message}`);
+      for (const migration of migrationList) {
+        assert(migration.state === 'moved', `${migration.vm}: ${migration.problem?.message}`);
         const status = migrations.findLast(
-          ({ guest, side }) => guest === move.vm && side === 'source',
+          ({ guest, side }) => guest === migration.vm && side === 'source',
         );
         const receipt = verified(status?.receipt);
-        this.estimates.compare(move, receipt);
+        this.estimates.compare(migration, receipt);
         this.downtimesMs.push(receipt.stoppedMs);
       }
     });
@@ -55,11 +57,13 @@ export class Evacuations {
 
   /** Estimates assume that a migration has its link to itself, so none is compared here. */
   allAtOnce(): Promise<number> {
-    return this.#timed(({ moves }) => Promise.all(moves.map((move) => this.#migrate(move))));
+    return this.#timed(({ moves: migrations }) =>
+      Promise.all(migrations.map((migration) => this.#migrate(migration))),
+    );
   }
 
   oneByOne(): Promise<number> {
-    return this.#timed(({ moves }) => this.#inTurn(moves));
+    return this.#timed(({ moves: migrations }) => this.#inTurn(migrations));
   }
 
   /**
@@ -75,20 +79,20 @@ export class Evacuations {
     return seconds;
   }
 
-  async #bringBack({ moves }: Plan): Promise<void> {
+  async #bringBack({ moves: migrations }: Plan): Promise<void> {
     const home = clientOf(this.#cluster, 'a');
     const setRules = (rules: VmRules | null) =>
-      Promise.all(moves.map(({ vm }) => home.setRules(vm, rules)));
+      Promise.all(migrations.map(({ vm }) => home.setRules(vm, rules)));
     await setRules({ ...NO_RULES, requires: { site: ['a'] } });
     const plans = await Promise.all(DESTINATIONS.map((host) => this.#propose(host)));
     await Promise.all(plans.map((plan) => this.#inTurn(plan.moves)));
     await setRules(null);
-    await found('guests whose accounts add up', async () => {
+    await pollUntilFound('guests whose accounts add up', async () => {
       const guests = await home.guests();
       const sound = guests.filter(
         ({ workload, state }) => state === 'running' && workload?.invariantHeld,
       );
-      return sound.length === moves.length;
+      return sound.length === migrations.length;
     });
   }
 
@@ -99,14 +103,15 @@ export class Evacuations {
       subject,
       assumedBytesPerSec: this.#assumedBytesPerSec,
     } as const;
-    return found(`a plan for all guests of ${subject}`, async () => {
+    return pollUntilFound(`a plan for all guests of ${subject}`, async () => {
       const plan = await clientOf(this.#cluster, 'a').proposePlan(goal);
       return plan.stays.length === 0 ? plan : undefined;
     });
   }
 
-  async #inTurn(moves: readonly PlannedMove[]): Promise<void> {
-    for (const move of moves) this.estimates.compare(move, await this.#migrate(move));
+  async #inTurn(migrations: readonly PlannedMove[]): Promise<void> {
+    for (const migration of migrations)
+      this.estimates.compare(migration, await this.#migrate(migration));
   }
 
   async #migrate({ vm, from, to }: PlannedMove): Promise<MigrationReceipt> {

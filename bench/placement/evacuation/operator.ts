@@ -10,7 +10,7 @@ import { atMost } from '../../statistics.ts';
 import { DESTINATIONS, Evacuations } from './evacuations.ts';
 import type { Star } from './star.ts';
 
-export interface Course {
+export interface EvacuationSetup {
   readonly star: Star;
   /** The rate of each link, headers included. */
   readonly bytesPerSec: number;
@@ -27,16 +27,16 @@ const MIB = 2 ** 20;
 const ZERO_SHARE = 0.25;
 const DOWNTIME_MS = 300;
 
-const course: Course = JSON.parse(process.argv[2] ?? '');
-const { star, bytesPerSec } = course;
+const evacuationSetup: EvacuationSetup = JSON.parse(process.argv[2] ?? '');
+const { star, bytesPerSec } = evacuationSetup;
 const idle = { pattern: 'idle', dirtyBytesPerSec: 0 };
 const patterns = [
   idle,
   { pattern: 'scattered', dirtyBytesPerSec: Math.round(bytesPerSec * 0.15) },
   { pattern: 'hot-set', dirtyBytesPerSec: Math.round(bytesPerSec * 0.5), workingSetBytes: MIB },
 ];
-const guests = Array.from({ length: course.guests }, (_, at) => {
-  const memoryBytes = Math.round((course.smallestBytes / MIB) * (1 + at / 6)) * MIB;
+const guests = Array.from({ length: evacuationSetup.guests }, (_, at) => {
+  const memoryBytes = Math.round((evacuationSetup.smallestBytes / MIB) * (1 + at / 6)) * MIB;
   return { memoryBytes, zeroShare: ZERO_SHARE, ...(patterns[at % patterns.length] ?? idle) };
 });
 const report = (message: Report): void => void process.send?.(message);
@@ -68,7 +68,7 @@ function measureMakespan(runs: Evacuations): Promise<BenchResult> {
   const filledBytes = sum(guests.map(({ memoryBytes }) => memoryBytes)) * (1 - ZERO_SHARE);
   const bound = filledBytes / (DESTINATIONS.length * bytesPerSec);
   return measureCase({
-    case: `${guests.length} guests over two links of ${formatRate(bytesPerSec)}, ${course.roundTripMs} ms: makespan`,
+    case: `${guests.length} guests over two links of ${formatRate(bytesPerSec)}, ${evacuationSetup.roundTripMs} ms: makespan`,
     unit: 's',
     higherIsBetter: false,
     ours: { name: 'plan', run: () => runs.byPlan() },
@@ -77,7 +77,7 @@ function measureMakespan(runs: Evacuations): Promise<BenchResult> {
       { name: 'one after the other', run: () => runs.oneByOne() },
     ],
     floor: { name: 'memory that is not zero, once, over both links', value: bound },
-    repetitions: course.repetitions,
+    repetitions: evacuationSetup.repetitions,
     warmups: 0,
     targets: (ours, peers) => [
       atMost('ratio to the lower bound', 1.3, ours.median / bound),

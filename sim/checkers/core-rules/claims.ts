@@ -1,5 +1,5 @@
 /** What an operator's claim may take, and what becomes of the copies that hosts still have. */
-import { needsChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
+import { needsOperatorChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
 import type { FrozenCopy } from '../../../src/protocols/ownership/claim.ts';
 import { copyVerdict, foreignCopyVerdict } from '../../../src/protocols/ownership/custody.ts';
 import {
@@ -9,17 +9,17 @@ import {
   type ClaimRequest,
 } from '../../../src/protocols/vms/claim.ts';
 import { succeeded } from '../../../src/util/errors.ts';
-import { type CoreRules, has, OWNER, SELF, type Stage, THIRD } from './stage.ts';
+import { type CoreFixture, type CoreRules, has, OWNER, SELF, THIRD } from './fixture.ts';
 
-const AT_ONCE = { type: 'review', nowUs: 0 } as const;
-const TOO_LATE = { type: 'review', nowUs: 1 } as const;
+const IMMEDIATE_REVIEW = { type: 'review', nowUs: 0 } as const;
+const LATE_REVIEW = { type: 'review', nowUs: 1 } as const;
 
 function claimOn(
-  stage: Stage,
+  fixture: CoreFixture,
   request: Partial<ClaimRequest> = {},
   known: Partial<ClaimKnowledge> = {},
 ): Claim {
-  const { vm, log } = stage;
+  const { vm, log } = fixture;
   return new Claim(
     { vm, operator: 'ada', from: OWNER, choice: null, untilUs: 1, ...request },
     {
@@ -28,7 +28,7 @@ function claimOn(
       entry: () => log.get(vm),
       history: () => log.histories.get(vm),
       guest: () => undefined,
-      silentPid: () => undefined,
+      unresponsivePid: () => undefined,
       source: () => null,
       ...known,
     },
@@ -36,101 +36,110 @@ function claimOn(
 }
 
 /** The VM migrates from `SELF` to `OWNER`, and leaves its frozen copy behind. */
-function leaveCopy(stage: Stage, copy: FrozenCopy): Pick<ClaimKnowledge, 'guest' | 'source'> {
-  stage.restartOn(SELF);
-  const commit = stage.switchOver(stage.prepare(OWNER));
-  stage.accepts(commit);
+function leaveCopy(
+  fixture: CoreFixture,
+  copy: FrozenCopy,
+): Pick<ClaimKnowledge, 'guest' | 'source'> {
+  fixture.restartOn(SELF);
+  const commit = fixture.switchOver(fixture.prepare(OWNER));
+  fixture.accepts(commit);
   const { migrationId } = commit;
   return { guest: () => ({ migrationId }), source: () => ({ migrationId, copy }) };
 }
 
 /** Lets the log accept the claim. Returns every effect. */
-function complete(stage: Stage, claim: Claim): readonly ClaimEffect[] {
-  const effects = claim.step(AT_ONCE);
+function complete(fixture: CoreFixture, claim: Claim): readonly ClaimEffect[] {
+  const effects = claim.step(IMMEDIATE_REVIEW);
   const proposal = effects.find((effect) => effect.type === 'propose');
   if (proposal === undefined) return effects;
-  stage.vouchedClaim();
-  const outcome = succeeded(stage.log.apply(proposal.command));
+  fixture.vouchedClaim();
+  const outcome = succeeded(fixture.log.apply(proposal.command));
   return [...effects, ...claim.step({ type: 'answered', outcome })];
 }
 
-function fateIn(effects: readonly ClaimEffect[]): string | undefined {
+function copyOutcomeOf(effects: readonly ClaimEffect[]): string | undefined {
   const result = effects.find((effect) => effect.type === 'finish')?.result;
   return result?.type === 'claimed' ? result.copy : result?.type;
 }
 
 export const CLAIM_RULES: CoreRules = {
   'a-claim-needs-a-silent-owner': (fresh) => {
-    const stage = fresh();
-    const waits = (claim: Claim): boolean => has(claim.step(AT_ONCE), 'awaitOwner');
+    const fixture = fresh();
+    const waits = (claim: Claim): boolean => has(claim.step(IMMEDIATE_REVIEW), 'awaitOwner');
     let isLinked = true;
-    const [late, heard, overtaken] = [OWNER, OWNER, null].map((from) =>
-      claimOn(stage, { from }, { answers: () => isLinked }),
+    const [late, answered, overtaken] = [OWNER, OWNER, null].map((from) =>
+      claimOn(fixture, { from }, { answers: () => isLinked }),
     ) as [Claim, Claim, Claim];
-    stage.expect([late, heard, overtaken].every(waits), 'it does not wait for the link to fail');
-    stage.expect(
-      fateIn(late.step(TOO_LATE)) === 'refused',
+    fixture.expect(
+      [late, answered, overtaken].every(waits),
+      'it does not wait for the link to fail',
+    );
+    fixture.expect(
+      copyOutcomeOf(late.step(LATE_REVIEW)) === 'refused',
       'the end of the wait counts as silence',
     );
     isLinked = false;
-    stage.expect(
-      fateIn(heard.step({ type: 'ownerHeard' })) === 'refused',
+    fixture.expect(
+      copyOutcomeOf(answered.step({ type: 'ownerHeard' })) === 'refused',
       "the owner's answer is ignored",
     );
-    stage.restartOn(THIRD);
-    stage.expect(
-      !has(overtaken.step(AT_ONCE), 'propose'),
+    fixture.restartOn(THIRD);
+    fixture.expect(
+      !has(overtaken.step(IMMEDIATE_REVIEW), 'propose'),
       'it takes a VM that has moved meanwhile',
     );
-    stage.expect(
-      !has(claimOn(stage).step(AT_ONCE), 'propose'),
+    fixture.expect(
+      !has(claimOn(fixture).step(IMMEDIATE_REVIEW), 'propose'),
       'it takes a VM from another host than the named one',
     );
   },
   'a-second-claim-names-its-host': (fresh) => {
-    const stage = fresh();
-    stage.accepts(stage.vouchedClaim());
-    stage.restartOn(THIRD);
-    const proposes = (claim: Claim): boolean => has(claim.step(AT_ONCE), 'propose');
-    stage.expect(
-      !proposes(claimOn(stage, { from: null })),
+    const fixture = fresh();
+    fixture.accepts(fixture.vouchedClaim());
+    fixture.restartOn(THIRD);
+    const proposes = (claim: Claim): boolean => has(claim.step(IMMEDIATE_REVIEW), 'propose');
+    fixture.expect(
+      !proposes(claimOn(fixture, { from: null })),
       'the operator may mean the earlier owner',
     );
-    stage.expect(
-      proposes(claimOn(stage, { from: THIRD })),
+    fixture.expect(
+      proposes(claimOn(fixture, { from: THIRD })),
       'a claim that names the owner is refused',
     );
-    const linked = claimOn(stage, { from: null }, { answers: (host) => host === OWNER });
-    stage.expect(!proposes(linked), "a link counts as the earlier owner's answer");
+    const linked = claimOn(fixture, { from: null }, { answers: (host) => host === OWNER });
+    fixture.expect(!proposes(linked), "a link counts as the earlier owner's answer");
     linked.step({ type: 'formerOwnerHeard' });
-    stage.expect(proposes(linked), "the earlier owner's answer is ignored");
-    stage.bootOwner();
-    stage.expect(proposes(claimOn(stage, { from: null })), "the earlier owner's return is ignored");
+    fixture.expect(proposes(linked), "the earlier owner's answer is ignored");
+    fixture.bootOwner();
+    fixture.expect(
+      proposes(claimOn(fixture, { from: null })),
+      "the earlier owner's return is ignored",
+    );
   },
   'a-claim-revives-no-old-copy': (fresh) => {
-    const stage = fresh();
-    for (const known of [{ silentPid: () => 1 }, { guest: () => ({ migrationId: null }) }])
-      stage.expect(
-        !has(claimOn(stage, {}, known).step(AT_ONCE), 'propose'),
+    const fixture = fresh();
+    for (const known of [{ unresponsivePid: () => 1 }, { guest: () => ({ migrationId: null }) }])
+      fixture.expect(
+        !has(claimOn(fixture, {}, known).step(IMMEDIATE_REVIEW), 'propose'),
         'it claims beside an old process',
       );
-    const lost = claimOn(stage);
-    lost.step(AT_ONCE);
+    const lost = claimOn(fixture);
+    lost.step(IMMEDIATE_REVIEW);
     const outcome = succeeded({ ok: false, code: 'otherEpoch', vm: null } as const);
-    stage.expect(
-      fateIn(lost.step({ type: 'answered', outcome })) === 'notTaken',
+    fixture.expect(
+      copyOutcomeOf(lost.step({ type: 'answered', outcome })) === 'notTaken',
       'a refusal counts as success',
     );
     const earlier = { migrationId: 'earlier', copy: 'last' } as const;
-    const known = { ...leaveCopy(stage, 'last'), source: () => earlier };
-    const alive = claimOn(stage, {}, { ...known, answers: () => true });
-    stage.expect(
-      !has(alive.step(AT_ONCE), 'propose'),
+    const known = { ...leaveCopy(fixture, 'last'), source: () => earlier };
+    const alive = claimOn(fixture, {}, { ...known, answers: () => true });
+    fixture.expect(
+      !has(alive.step(IMMEDIATE_REVIEW), 'propose'),
       "an earlier migration's copy outranks a live owner",
     );
-    const effects = complete(stage, claimOn(stage, {}, known));
-    stage.expect(
-      !has(effects, 'tellSource') && fateIn(effects) === 'none',
+    const effects = complete(fixture, claimOn(fixture, {}, known));
+    fixture.expect(
+      !has(effects, 'tellSource') && copyOutcomeOf(effects) === 'none',
       "an earlier migration's copy resumes",
     );
   },
@@ -143,67 +152,69 @@ export const CLAIM_RULES: CoreRules = {
       ['outdated', 'resume', false, 'none'],
       ['last', null, false, 'resumed'],
     ] as const) {
-      const stage = fresh();
-      const known = leaveCopy(stage, copy);
-      if (hasRun) stage.accepts(stage.ran('/disk'));
+      const fixture = fresh();
+      const known = leaveCopy(fixture, copy);
+      if (hasRun) fixture.accepts(fixture.ran('/disk'));
       const isTaken = has(
-        claimOn(stage, {}, { ...known, answers: () => true }).step(AT_ONCE),
+        claimOn(fixture, {}, { ...known, answers: () => true }).step(IMMEDIATE_REVIEW),
         'propose',
       );
-      stage.expect(
+      fixture.expect(
         isTaken === (copy === 'last' || copy === 'abandoned'),
         `copy ${copy}, live owner: claimed is ${isTaken}`,
       );
-      const found = fateIn(complete(stage, claimOn(stage, { choice }, known)));
-      stage.expect(found === fate, `copy ${copy}, choice ${choice}: ${found} instead of ${fate}`);
+      const found = copyOutcomeOf(complete(fixture, claimOn(fixture, { choice }, known)));
+      fixture.expect(found === fate, `copy ${copy}, choice ${choice}: ${found} instead of ${fate}`);
     }
-    const stage = fresh();
-    const known = leaveCopy(stage, 'undecided');
-    const [first] = complete(stage, claimOn(stage, { choice: 'discard' }, known));
-    stage.expect(first?.type === 'discardCopy', 'a discarded copy outlives the claim');
+    const fixture = fresh();
+    const known = leaveCopy(fixture, 'undecided');
+    const [first] = complete(fixture, claimOn(fixture, { choice: 'discard' }, known));
+    fixture.expect(first?.type === 'discardCopy', 'a discarded copy outlives the claim');
     for (const [choice, type] of [
       [null, 'finish'],
       ['resume', 'tellSource'],
       ['discard', 'discardCopy'],
     ] as const) {
-      const [effect] = claimOn(stage, { choice }, known).step(AT_ONCE);
-      stage.expect(effect?.type === type, `the choice ${choice} leads to ${effect?.type}`);
+      const [effect] = claimOn(fixture, { choice }, known).step(IMMEDIATE_REVIEW);
+      fixture.expect(effect?.type === type, `the choice ${choice} leads to ${effect?.type}`);
     }
   },
   'a-source-asks-before-it-resumes': (fresh) => {
-    const stage = fresh();
-    stage.accepts(stage.ran('/disk'));
-    const options = { terms: stage.run, isGone: false };
-    stage.accepts(stage.switchOver());
+    const fixture = fresh();
+    fixture.accepts(fixture.ran('/disk'));
+    const options = { terms: fixture.run, isGone: false };
+    fixture.accepts(fixture.switchOver());
     const source = {
-      history: stage.log.histories.get(stage.vm),
+      history: fixture.log.histories.get(fixture.vm),
       options,
       mayResume: false,
       hasNeverRunThere: false,
     };
-    const asks = needsChoice(source as unknown as Parameters<typeof needsChoice>[0]);
-    stage.expect(asks, 'a copy resumes unasked, although its disk may be newer');
+    const asks = needsOperatorChoice(
+      source as unknown as Parameters<typeof needsOperatorChoice>[0],
+    );
+    fixture.expect(asks, 'a copy resumes unasked, although its disk may be newer');
   },
   'a-returning-copy-yields': (fresh) => {
-    const stage = fresh();
-    const { vm, log } = stage;
-    const copy = { ...stage.run, isUnlogged: false };
+    const fixture = fresh();
+    const { vm, log } = fixture;
+    const copy = { ...fixture.run, isUnlogged: false };
     const expect = (verdict: string, when: string): void => {
       const history = log.histories.get(vm);
       const own = copyVerdict(copy, log.get(vm), history?.lastEpoch ?? 0);
       const foreign = foreignCopyVerdict(OWNER, log.get(vm), history);
-      stage.expect(
+      fixture.expect(
         own === verdict && foreign === verdict,
         `${when}: ${own} and ${foreign} instead of ${verdict}`,
       );
     };
     expect('keep', 'on its owner');
-    stage.accepts({ type: 'unregister', ...stage.run });
+    fixture.accepts({ type: 'unregister', ...fixture.run });
     expect('register', 'after its own entry was dropped');
-    stage.accepts({ type: 'register', vm, host: THIRD });
-    stage.accepts(stage.ran('/disk'));
+    fixture.accepts({ type: 'register', vm, host: THIRD });
+    fixture.accepts(fixture.ran('/disk'));
     expect('kill', 'while another host runs the VM');
-    stage.accepts({ type: 'unregister', ...stage.run });
+    fixture.accepts({ type: 'unregister', ...fixture.run });
     expect('kill', 'after another host has run and stopped the VM');
   },
 };

@@ -8,22 +8,22 @@ import type {
   ImageRecord,
   Target,
 } from '../../../src/ports/vmm/disk-images.ts';
-import type { CopiedDisk } from '../../../src/ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
-  claim,
-  depart,
+  checkImagesCurrent,
   type ImageChange,
   keepForRetry,
-  refuseStale,
-  settle,
-  unclaim,
+  markImagesCurrent,
+  markImagesOutdated,
+  releaseImage,
+  reserveImage,
 } from '../../../src/protocols/vmm/disks/records.ts';
 import { chooseTargets } from '../../../src/protocols/vmm/disks/targets.ts';
 import type { TargetEvidence } from '../../../src/protocols/volumes/overwrite.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { SimRecordFiles } from '../../hypervisor/record-files.ts';
 import { withDisk } from '../../operations/site/catalog.ts';
-import { type CoreRules, GIB, OWNER, SELF, type Stage } from './stage.ts';
+import { type CoreFixture, type CoreRules, GIB, OWNER, SELF } from './fixture.ts';
 
 const FILE = '/images/staged.raw';
 const SIZE_BYTES = 4096;
@@ -67,17 +67,17 @@ class Image {
     qcow2: null,
   };
 
-  constructor({ run: { vm, epoch } }: Stage) {
+  constructor({ run: { vm, epoch } }: CoreFixture) {
     this.migration = { vm, epoch, migrationId: 'staged' };
     this.files = {
       inspect: () => this.found,
       identityOf: (file) => file,
-      placeOf: (file) => file,
+      identityOrRealPathOf: (file) => file,
       isDevice: () => false,
       writtenMs: () => this.found.writtenMs,
       inodeOf: () => null,
       isOnNetworkStorage: () => false,
-      whyNoPlace: () => null,
+      pathObstacle: () => null,
       freeSpaceFor: () => ({ fileSystem: 1, directory: '/', freeBytes: GIB, sizeBytes: GIB }),
     };
     const index = new RecordIndex();
@@ -89,7 +89,7 @@ class Image {
   }
 
   get isStale(): boolean {
-    return refuses(() => refuseStale(this.records.checked(this.migration.vm), [FILE]));
+    return refuses(() => checkImagesCurrent(this.records.checked(this.migration.vm), [FILE]));
   }
 
   apply(changes: readonly ImageChange[]): void {
@@ -100,11 +100,11 @@ class Image {
   }
 
   settle(): void {
-    this.apply(settle(this.migration.vm, [FILE], this));
+    this.apply(markImagesCurrent(this.migration.vm, [FILE], this));
   }
 
   depart(): void {
-    this.apply(depart([DISK], this.migration, this.files));
+    this.apply(markImagesOutdated([DISK], this.migration, this.files));
   }
 
   /** The image as the target of a migration that begins `later` epochs after the departure. Null if it is refused. */
@@ -134,11 +134,11 @@ function refuses(work: () => unknown): boolean {
 
 export const IMAGE_RULES: CoreRules = {
   'marks-follow-the-image': (fresh) => {
-    const stage = fresh();
-    const image = new Image(stage);
+    const fixture = fresh();
+    const image = new Image(fixture);
     const { migration, files } = image;
     const expectStale = (isStale: boolean, when: string): void =>
-      stage.expect(
+      fixture.expect(
         image.isStale === isStale,
         `${when}, the image counts as ${isStale ? 'current' : 'stale'}`,
       );
@@ -148,23 +148,23 @@ export const IMAGE_RULES: CoreRules = {
     expectStale(false, 'after an aborted departure');
     image.depart();
     const target = image.target();
-    if (target === null) return stage.expect(false, 'the VM cannot return to its image');
-    image.apply(claim(target, migration, files));
-    stage.expect(
+    if (target === null) return fixture.expect(false, 'the VM cannot return to its image');
+    image.apply(reserveImage(target, migration, files));
+    fixture.expect(
       image.target()?.holds === 'unknown',
       'a partly overwritten image counts as unchanged',
     );
-    image.apply(unclaim(target, files));
+    image.apply(releaseImage(target, files));
     expectStale(true, 'after a return that never began');
     image.apply(keepForRetry(target, migration, files, true));
     expectStale(true, 'after a failed copy');
-    stage.expect(
-      !image.records.about([FILE])[0]?.isAbandoned,
+    fixture.expect(
+      !image.records.recordsOfFiles([FILE])[0]?.isAbandoned,
       "an earlier stay's image may be deleted",
     );
     image.settle();
     expectStale(false, 'after the arrival');
-    const steps = claim({ ...target, holds: 'zeros' }, migration, files);
+    const steps = reserveImage({ ...target, holds: 'zeros' }, migration, files);
     image.apply(
       steps.slice(
         0,
@@ -177,34 +177,37 @@ export const IMAGE_RULES: CoreRules = {
     expectStale(true, 'with an unreadable record');
   },
   'only-a-stale-image-is-overwritten': (fresh) => {
-    const stage = fresh();
-    const image = new Image(stage);
+    const fixture = fresh();
+    const image = new Image(fixture);
     const { found } = image;
-    stage.expect(image.target() === null, "a stranger's file is overwritten");
+    fixture.expect(image.target() === null, "a stranger's file is overwritten");
     image.depart();
-    stage.expect(image.target()?.holds === 'departure', 'an unchanged image is not recognised');
+    fixture.expect(image.target()?.holds === 'departure', 'an unchanged image is not recognised');
     const doubtful = [image.target(2), image.target(1, { recordedEpoch: null })];
-    stage.expect(
+    fixture.expect(
       doubtful.every((each) => each?.holds === 'unknown'),
       'an image of another stay counts as the last',
     );
-    stage.expect(image.target(1, { name: 'vdb' }) === null, "another disk's image is overwritten");
+    fixture.expect(
+      image.target(1, { name: 'vdb' }) === null,
+      "another disk's image is overwritten",
+    );
     for (const change of [{ isBusy: true }, { writtenMs: WRITTEN_MS + 1 }]) {
       image.found = { ...found, ...change };
-      stage.expect(
+      fixture.expect(
         image.target() === null,
         `an image with ${JSON.stringify(change)} is overwritten`,
       );
     }
     image.found = found;
     image.settle();
-    stage.expect(image.target() === null, 'an image with the last writes is overwritten');
+    fixture.expect(image.target() === null, 'an image with the last writes is overwritten');
   },
   'a-boot-uses-the-current-image': (fresh) => {
-    const stage = fresh();
-    const { vm, log: machine } = stage;
+    const fixture = fresh();
+    const { vm, log: machine } = fixture;
     if (machine.documents.byKey.get(`vm/${vm}`)?.text.includes('"unconfirmed"')) return;
-    stage.accepts(stage.ran(FILE));
+    fixture.accepts(fixture.ran(FILE));
     const facts = { self: OWNER, machine, lastImageEpoch: () => 0 };
     const spec = withDisk(
       { kind: 'qemu', args: ['-m', '1M'], sharedDisks: [], localDisks: [] },
@@ -221,16 +224,16 @@ export const IMAGE_RULES: CoreRules = {
       const isRight = [OWNER, SELF].every(
         (each) => fileOn(each) === (each === host ? file : undefined),
       );
-      stage.expect(
+      fixture.expect(
         isRight,
         `${when}, it would boot ${fileOn(OWNER)} on the source and ${fileOn(SELF)} on the destination`,
       );
     };
     expect(OWNER, FILE, 'as defined');
-    stage.accepts(stage.switchOver({ ...stage.prepare(), copiesDisks: true }));
+    fixture.accepts(fixture.switchOver({ ...fixture.prepare(), copiesDisks: true }));
     expect(null, FILE, 'after an unreported copy');
     for (const file of [FILE, '/images/overlay.raw']) {
-      stage.accepts(stage.ran(file));
+      fixture.accepts(fixture.ran(file));
       expect(SELF, file, `after a report of ${file}`);
     }
   },

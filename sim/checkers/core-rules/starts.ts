@@ -2,7 +2,7 @@
 
 import type { VmOwnership } from '../../../src/ports/ownership/types.ts';
 import type { Ending } from '../../../src/ports/ownership/wanted.ts';
-import { type OffNote, startVerdict } from '../../../src/protocols/ownership/custody.ts';
+import { type OffRecord, startVerdict } from '../../../src/protocols/ownership/custody.ts';
 import { bootAction, refusalToOpen } from '../../../src/protocols/vms/boot.ts';
 import { CRASHES_MAX, RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 import { Restart } from '../../../src/protocols/vms/restart/restart.ts';
@@ -10,18 +10,26 @@ import { procedureFor, refusalOfPeer } from '../../../src/protocols/vms/serve.ts
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import { memorySpec } from '../../operations/site/catalog.ts';
-import { type CoreRules, during, has, OWNER, SELF, type Stage, THIRD } from './stage.ts';
+import {
+  type CoreFixture,
+  type CoreRules,
+  has,
+  interfereDuring,
+  OWNER,
+  SELF,
+  THIRD,
+} from './fixture.ts';
 
 const MINUTE_US = 60_000_000;
 
-function endHere(stage: Stage, ending: Ending): void {
-  stage.restartOn(SELF);
-  stage.accepts({ type: 'ran', ...stage.run, images: [] });
-  stage.end(ending);
+function endLocalRun(fixture: CoreFixture, ending: Ending): void {
+  fixture.restartOn(SELF);
+  fixture.accepts({ type: 'ran', ...fixture.run, images: [] });
+  fixture.end(ending);
 }
 
 /** What a new loop does within its first minute. */
-function restartsOf({ known }: Stage): string {
+function restartsOf({ known }: CoreFixture): string {
   const loop = new RestartLoop(known, 0);
   const effects = [0, MINUTE_US].flatMap((nowUs) => loop.step({ type: 'poll', nowUs }));
   return effects.map(({ type }) => type).join();
@@ -29,37 +37,37 @@ function restartsOf({ known }: Stage): string {
 
 export const START_RULES: CoreRules = {
   'a-boot-needs-proof-of-off': (fresh) => {
-    const stage = fresh();
-    const { vm, log } = stage;
-    const expect = (verdict: string, note: Partial<OffNote> | null): void => {
-      const full = note && { epoch: stage.run.epoch, isEnded: false, ...note };
+    const fixture = fresh();
+    const { vm, log } = fixture;
+    const expect = (verdict: string, offRecord: Partial<OffRecord> | null): void => {
+      const full = offRecord && { epoch: fixture.run.epoch, isEnded: false, ...offRecord };
       const found = startVerdict(log.get(vm) as VmOwnership, full, log.histories.get(vm));
-      stage.expect(
+      fixture.expect(
         found === verdict,
         `the note ${JSON.stringify(full)} gives ${found} instead of ${verdict}`,
       );
     };
     expect('mayRun', {});
     expect('renew', { isEnded: true });
-    stage.restartOn(SELF);
+    fixture.restartOn(SELF);
     expect('start', {});
     expect('mayRun', null);
-    expect('mayRun', { epoch: stage.run.epoch - 1, isEnded: true });
-    const commit = stage.switchOver(stage.prepare(THIRD));
+    expect('mayRun', { epoch: fixture.run.epoch - 1, isEnded: true });
+    const commit = fixture.switchOver(fixture.prepare(THIRD));
     expect('migrating', { isEnded: true });
-    stage.accepts(commit);
+    fixture.accepts(commit);
     expect('renew', {});
   },
   'a-boot-looks-again': (fresh) => {
-    const stage = fresh();
-    const { vm, known } = stage;
-    const { steps } = stage.perform(procedureFor({ type: 'start', vm }, known));
-    stage.expect(steps === 'catchUp boot', `the steps of a boot are: ${steps}`);
-    endHere(stage, 'crashed');
+    const fixture = fresh();
+    const { vm, known } = fixture;
+    const { steps } = fixture.perform(procedureFor({ type: 'start', vm }, known));
+    fixture.expect(steps === 'catchUp boot', `the steps of a boot are: ${steps}`);
+    endLocalRun(fixture, 'crashed');
     const boot = bootAction(vm, memorySpec(0), known);
     const restart =
-      stage.perform(new Restart(vm, known)).actions.find((each) => each.type === 'boot') ?? boot;
-    stage.expect(
+      fixture.perform(new Restart(vm, known)).actions.find((each) => each.type === 'boot') ?? boot;
+    fixture.expect(
       refusalToOpen(vm, restart, known) === null,
       'a restart is refused without a cause',
     );
@@ -68,51 +76,51 @@ export const START_RULES: CoreRules = {
       { isDrained: () => true },
       { isShuttingDown: () => true },
     ])
-      stage.expect(
+      fixture.expect(
         refusalToOpen(vm, boot, { ...known, ...change }) !== null,
         `it ignores ${Object.keys(change)}`,
       );
-    const late = stage.perform(
+    const late = fixture.perform(
       new Restart(vm, known),
-      during('catchUp', () => stage.end('stopped')),
+      interfereDuring('catchUp', () => fixture.end('stopped')),
     );
     const isRefused = !has(late.actions, 'boot') && refusalToOpen(vm, restart, known) !== null;
-    stage.expect(isRefused, 'a restart goes on after a stop');
+    fixture.expect(isRefused, 'a restart goes on after a stop');
   },
   'a-start-sees-every-copy': (fresh) => {
-    const stage = fresh();
-    const { vm, known } = stage;
-    const start = (): string => stage.perform(new Start(vm, SELF, known)).steps;
-    stage.expect(start() === 'catchUp survey', 'it starts a VM whose owner is silent');
-    stage.cluster = stage.clusterOf({ [SELF]: [], [OWNER]: [], [THIRD]: [vm] });
-    stage.expect(start() === 'catchUp survey', 'it starts a VM that has a process');
-    const declared = stage.perform(new Stop(vm, { alreadyOff: true }, known));
-    stage.expect(!has(declared.actions, 'ask'), 'it declares a VM off that has a process');
-    const stopped = stage.perform(new Stop(vm, { force: true }, known));
-    stage.expect(!stopped.isOk, 'a stop succeeds before the log has it');
+    const fixture = fresh();
+    const { vm, known } = fixture;
+    const start = (): string => fixture.perform(new Start(vm, SELF, known)).steps;
+    fixture.expect(start() === 'catchUp survey', 'it starts a VM whose owner is silent');
+    fixture.cluster = fixture.clusterOf({ [SELF]: [], [OWNER]: [], [THIRD]: [vm] });
+    fixture.expect(start() === 'catchUp survey', 'it starts a VM that has a process');
+    const declared = fixture.perform(new Stop(vm, { alreadyOff: true }, known));
+    fixture.expect(!has(declared.actions, 'ask'), 'it declares a VM off that has a process');
+    const stopped = fixture.perform(new Stop(vm, { force: true }, known));
+    fixture.expect(!stopped.isOk, 'a stop succeeds before the log has it');
   },
   'a-request-binds-one-run': (fresh) => {
-    const stage = fresh();
-    const { vm, known } = stage;
-    const { epoch } = stage.run;
-    stage.restartOn(SELF);
+    const fixture = fresh();
+    const { vm, known } = fixture;
+    const { epoch } = fixture.run;
+    fixture.restartOn(SELF);
     const late = [
       { type: 'stop', vm, epoch, force: true },
       { type: 'alreadyOff', vm, epoch },
     ] as const;
     for (const request of late)
-      stage.expect(
-        stage.perform(procedureFor(request, known)).steps === '',
+      fixture.expect(
+        fixture.perform(procedureFor(request, known)).steps === '',
         `a late ${request.type} acts`,
       );
-    const [action] = stage.perform(procedureFor({ type: 'giveUp', vm }, known)).actions;
-    stage.expect(
+    const [action] = fixture.perform(procedureFor({ type: 'giveUp', vm }, known)).actions;
+    fixture.expect(
       action?.type === 'unregister' && !action.isConfirmedOff,
       "a peer's wish counts as proof",
     );
     for (const request of [...late, { type: 'start', vm }, { type: 'fence', vm }] as const)
-      stage.expect(
-        (refusalOfPeer(request, known) !== null) === stage.isPbft,
+      fixture.expect(
+        (refusalOfPeer(request, known) !== null) === fixture.isPbft,
         `a peer's ${request.type} is misjudged`,
       );
   },
@@ -125,51 +133,54 @@ export const START_RULES: CoreRules = {
       'crashLoop',
       'stopped',
     ] as const) {
-      const stage = fresh();
-      const { known } = stage;
-      endHere(stage, ending);
+      const fixture = fresh();
+      const { known } = fixture;
+      endLocalRun(fixture, ending);
       const due = ending === 'crashed' || ending === 'hostDown' ? 'restartHere' : '';
-      stage.expect(restartsOf(stage) === due, `after ${ending}: ${restartsOf(stage)}`);
+      fixture.expect(restartsOf(fixture) === due, `after ${ending}: ${restartsOf(fixture)}`);
       known.canFailOver = () => false;
-      stage.expect(restartsOf(stage) === '', 'a VM without autostart or failover restarts');
-      known.hasAutostart = (name) => name === stage.vm;
-      stage.expect(restartsOf(stage) === due, `autostart after ${ending}: ${restartsOf(stage)}`);
+      fixture.expect(restartsOf(fixture) === '', 'a VM without autostart or failover restarts');
+      known.hasAutostart = (name) => name === fixture.vm;
+      fixture.expect(
+        restartsOf(fixture) === due,
+        `autostart after ${ending}: ${restartsOf(fixture)}`,
+      );
       known.bootId = 'next boot';
-      stage.expect(
-        (restartsOf(stage) === '') === (ending === 'stopped'),
+      fixture.expect(
+        (restartsOf(fixture) === '') === (ending === 'stopped'),
         `a reboot after ${ending} is misjudged`,
       );
       known.hasProcess = () => true;
-      stage.expect(restartsOf(stage) === '', 'a VM that has a process restarts');
+      fixture.expect(restartsOf(fixture) === '', 'a VM that has a process restarts');
     }
   },
   'one-host-restarts': (fresh) => {
-    const stage = fresh();
-    stage.end('crashed');
-    stage.dead = [OWNER];
-    stage.expect(restartsOf(stage) === '', 'a VM of a dead host restarts without fencing');
-    stage.accepts({ type: 'unregister', ...stage.run });
-    stage.expect(
-      restartsOf(stage) === (stage.isPbft ? '' : 'restartElsewhere'),
+    const fixture = fresh();
+    fixture.end('crashed');
+    fixture.dead = [OWNER];
+    fixture.expect(restartsOf(fixture) === '', 'a VM of a dead host restarts without fencing');
+    fixture.accepts({ type: 'unregister', ...fixture.run });
+    fixture.expect(
+      restartsOf(fixture) === (fixture.isPbft ? '' : 'restartElsewhere'),
       'the leader misjudges an orphan',
     );
-    stage.dead = [];
-    stage.expect(restartsOf(stage) === '', 'the leader restarts the VM of a live host');
-    stage.dead = [OWNER];
-    stage.group = { ...stage.group, leader: THIRD };
-    stage.expect(restartsOf(stage) === '', "a follower restarts another host's VM");
+    fixture.dead = [];
+    fixture.expect(restartsOf(fixture) === '', 'the leader restarts the VM of a live host');
+    fixture.dead = [OWNER];
+    fixture.group = { ...fixture.group, leader: THIRD };
+    fixture.expect(restartsOf(fixture) === '', "a follower restarts another host's VM");
   },
   'a-crash-loop-ends': (fresh) => {
-    const stage = fresh();
-    const loop = new RestartLoop(stage.known, 0);
+    const fixture = fresh();
+    const loop = new RestartLoop(fixture.known, 0);
     for (let crashes = 1; crashes <= CRASHES_MAX; crashes += 1) {
-      endHere(stage, 'crashed');
+      endLocalRun(fixture, 'crashed');
       const effects = loop.step({ type: 'poll', nowUs: crashes });
-      stage.expect(
+      fixture.expect(
         has(effects, 'giveUp') === (crashes === CRASHES_MAX),
         `crash ${crashes} is miscounted`,
       );
-      stage.expect(!has(effects, 'restartHere'), 'a crash is followed by no pause');
+      fixture.expect(!has(effects, 'restartHere'), 'a crash is followed by no pause');
     }
   },
 };

@@ -1,21 +1,21 @@
 /** When the voters may change, and when a voter may vote or leave. */
-import { refusalOf } from '../../../src/actors/era/motions.ts';
-import { departure } from '../../../src/protocols/consensus/departure.ts';
+import { refusalOf } from '../../../src/actors/era/proposals.ts';
+import { decideDeparture } from '../../../src/protocols/consensus/departure.ts';
 import {
-  provenPart,
   type Signer,
   signHandOver,
+  verifyCertificate,
 } from '../../../src/protocols/consensus/hand-over.ts';
 import { startVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 import { nextReconfiguration } from '../../../src/protocols/raft/configuration/reconfiguration.ts';
-import { type CoreRules, OWNER, SELF, type Stage, THIRD } from './stage.ts';
+import { type CoreFixture, type CoreRules, OWNER, SELF, THIRD } from './fixture.ts';
 
 const COMMIT_INDEX = 1_000;
 
 /** Makes the stage's three hosts the only members with a seat, and all of them voters. */
-function reseat(stage: Stage): void {
-  stage.log.hosts.keepVoters([SELF, OWNER, THIRD]);
+function reseat(fixture: CoreFixture): void {
+  fixture.log.hosts.keepVoters([SELF, OWNER, THIRD]);
 }
 
 interface Progress {
@@ -25,10 +25,16 @@ interface Progress {
 }
 
 /** What `SELF` would do next as the leader of Raft's present configuration. */
-function leaderOf({ log }: Stage): (progress?: Progress) => string {
-  const members = log.hosts.list().filter(({ seat }) => seat !== 'none');
+function leaderOf({ log }: CoreFixture): (progress?: Progress) => string {
+  const members = log.hosts
+    .list()
+    .filter(({ seat: replicaIdentity }) => replicaIdentity !== 'none');
   const idsOf = (wanted: string) =>
-    new Set(members.flatMap(({ seat, number }) => (seat === wanted ? number : [])));
+    new Set(
+      members.flatMap(({ seat: replicaIdentity, number }) =>
+        replicaIdentity === wanted ? number : [],
+      ),
+    );
   const [voters, learners] = [idsOf('voter'), idsOf('learner')];
   const configuration = { voters, learners, votersOutgoing: new Set() };
   return ({ silent = [], matchIndex = COMMIT_INDEX, configurationIndex = 0 } = {}) => {
@@ -56,14 +62,14 @@ function leaderOf({ log }: Stage): (progress?: Progress) => string {
 
 export const VOTER_RULES: CoreRules = {
   'a-leader-keeps-a-live-quorum': (fresh) => {
-    const stage = fresh();
+    const fixture = fresh();
     const host = 'learner';
-    reseat(stage);
-    stage.accepts({ type: 'join', host });
-    stage.accepts({ type: 'seat', host, seat: 'learner', replaces: null });
-    const next = leaderOf(stage);
+    reseat(fixture);
+    fixture.accepts({ type: 'join', host });
+    fixture.accepts({ type: 'seat', host, seat: 'learner', replaces: null });
+    const next = leaderOf(fixture);
     const expect = (step: string, progress: Progress = {}): void =>
-      stage.expect(
+      fixture.expect(
         next(progress) === step,
         `with ${JSON.stringify(progress)}: ${next(progress)} instead of ${step}`,
       );
@@ -72,23 +78,23 @@ export const VOTER_RULES: CoreRules = {
     expect('wait', { silent: [OWNER, THIRD] });
     expect('wait', { matchIndex: 1 });
     expect('wait', { configurationIndex: COMMIT_INDEX + 1 });
-    stage.accepts({ type: 'seat', host, seat: 'none', replaces: null });
-    stage.accepts({
+    fixture.accepts({ type: 'seat', host, seat: 'none', replaces: null });
+    fixture.accepts({
       type: 'seat',
       host,
       seat: 'learner',
       replaces: { host: OWNER, isFenced: false },
     });
     expect('none');
-    stage.accepts({ type: 'dismiss', host: THIRD, isFenced: false });
+    fixture.accepts({ type: 'dismiss', host: THIRD, isFenced: false });
     expect('enterJoint');
     expect('wait', { silent: [OWNER] });
   },
   'a-motion-keeps-a-live-quorum': (fresh) => {
-    const stage = fresh();
-    const { log } = stage;
+    const fixture = fresh();
+    const { log } = fixture;
     const more = ['fourth', 'fifth'];
-    for (const host of more) stage.accepts({ type: 'join', host });
+    for (const host of more) fixture.accepts({ type: 'join', host });
     log.hosts.keepVoters([SELF, OWNER, THIRD, ...more]);
     const mayRemove = (host: string, isFenced: boolean, ...silent: readonly string[]): boolean =>
       refusalOf(
@@ -96,26 +102,26 @@ export const VOTER_RULES: CoreRules = {
         log,
         (each) => !silent.includes(each),
       ) === null;
-    stage.expect(
+    fixture.expect(
       mayRemove(THIRD, false) && mayRemove(OWNER, true, OWNER),
       'a sound removal is refused',
     );
-    stage.expect(!mayRemove(THIRD, false, ...more), 'the new voters would have no quorum');
-    stage.expect(!mayRemove(OWNER, false, OWNER), 'a host with a VM is removed');
-    stage.expect(!mayRemove(OWNER, true), 'a host that answers is removed as fenced');
-    stage.accepts(stage.ran('/disk'));
-    stage.accepts({ type: 'unregister', ...stage.run });
-    stage.expect(!mayRemove(OWNER, false), 'the host with the last disks is removed');
+    fixture.expect(!mayRemove(THIRD, false, ...more), 'the new voters would have no quorum');
+    fixture.expect(!mayRemove(OWNER, false, OWNER), 'a host with a VM is removed');
+    fixture.expect(!mayRemove(OWNER, true), 'a host that answers is removed as fenced');
+    fixture.accepts(fixture.ran('/disk'));
+    fixture.accepts({ type: 'unregister', ...fixture.run });
+    fixture.expect(!mayRemove(OWNER, false), 'the host with the last disks is removed');
   },
   'a-new-era-needs-signatures': (fresh) => {
-    const stage = fresh();
+    const fixture = fresh();
     const voters = [SELF, OWNER, THIRD, 'fourth'];
-    const { number: era } = stage.log.charter.era;
+    const { number: era } = fixture.log.eraVoting.era;
     const regime = {
       era,
       engine: 'pbft',
       voters,
-      initialVoters: stage.log.hosts.initialVoters,
+      initialVoters: fixture.log.hosts.initialVoters,
     } as const;
     const voterKey = { group: '', publicKey: '', certificatePem: '', signature: '' };
     const signerOf = (nodeId: string): Signer => ({
@@ -128,38 +134,46 @@ export const VOTER_RULES: CoreRules = {
         (name) => signHandOver(handOver, signerOf(name)).signatures,
       );
       return (
-        provenPart(
+        verifyCertificate(
           { handOver, statement: new Uint8Array(), signatures },
           regime,
           signerOf(SELF),
         ) !== null
       );
     };
-    stage.expect(proves(voters), "a quorum's signatures prove nothing");
+    fixture.expect(proves(voters), "a quorum's signatures prove nothing");
     for (const last of ['fourth', 'stranger', OWNER])
-      stage.expect(
+      fixture.expect(
         !proves([SELF, OWNER, last]),
         `a forged, foreign or repeated signature counts: ${last}`,
       );
-    stage.expect(!proves([SELF], { isForced: true }), 'one host ends an era of PBFT');
-    stage.expect(!proves(voters, { era }), 'an old certificate counts');
-    stage.expect(
+    fixture.expect(!proves([SELF], { isForced: true }), 'one host ends an era of PBFT');
+    fixture.expect(!proves(voters, { era }), 'an old certificate counts');
+    fixture.expect(
       !proves(voters, { initialVoters: ['stranger'] }),
       "another cluster's certificate counts",
     );
   },
   'a-vote-is-neither-lost-nor-forgotten': (fresh) => {
-    const stage = fresh();
+    const fixture = fresh();
     const removed = { isDismissed: true, vote: 'needed', leaderlessUs: 0 } as const;
-    stage.expect(departure(removed) === 'stay', 'a removed voter leaves while it is needed');
-    stage.expect(
-      departure({ ...removed, leaderlessUs: 1e9 }) === 'giveUp',
+    fixture.expect(
+      decideDeparture(removed) === 'stay',
+      'a removed voter leaves while it is needed',
+    );
+    fixture.expect(
+      decideDeparture({ ...removed, leaderlessUs: 1e9 }) === 'giveUp',
       'an unconfirmed removal is final',
     );
-    const { number: era } = stage.log.charter.era;
+    const { number: era } = fixture.log.eraVoting.era;
     const start = { bootCount: 2, nonce: nonceOf('own', 'second') };
     const own = { directoryId: 'own', bootCount: 2, history: [start] };
-    const seat = { number: 1, era, engine: 'raft', voters: [SELF, OWNER, THIRD] } as const;
+    const replicaIdentity = {
+      number: 1,
+      era,
+      engine: 'raft',
+      voters: [SELF, OWNER, THIRD],
+    } as const;
     for (const [verdict, seen] of [
       ['vote', {}],
       ['vote', { bootCount: 3, number: 2 }],
@@ -168,10 +182,10 @@ export const VOTER_RULES: CoreRules = {
       ['halt', { bootCount: 1, nonce: nonceOf('emptied', '') }],
       ['abstain', { bootCount: 3, era: era + 1 }],
     ] as const) {
-      const { type } = startVerdict(own, seat, [
+      const { type } = startVerdict(own, replicaIdentity, [
         { peer: OWNER, start: { host: SELF, number: 1, era, ...start, ...seen } },
       ]);
-      stage.expect(type === verdict, `a peer that saw ${JSON.stringify(seen)} leads to ${type}`);
+      fixture.expect(type === verdict, `a peer that saw ${JSON.stringify(seen)} leads to ${type}`);
     }
   },
 };

@@ -6,9 +6,9 @@ import { takeTurns } from '../log-rules/watch.ts';
 import { CLAIM_RULES } from './claims.ts';
 import { FAILOVER_RULES } from './failover.ts';
 import { FENCING_RULES } from './fencing.ts';
+import { CoreFixture, type CoreRules } from './fixture.ts';
 import { IMAGE_RULES } from './images.ts';
 import { PLAN_RULES } from './plans.ts';
-import { type CoreRules, Stage } from './stage.ts';
 import { START_RULES } from './starts.ts';
 import { VOTER_RULES } from './voters.ts';
 
@@ -24,7 +24,7 @@ export const CORE_RULES: CoreRules = {
 
 export function watchCoreRules(site: Site): void {
   takeTurns(site, 'core', 3, CORE_RULES, (rule, { log, vms }, vm) =>
-    tryRule(rule, log.machine, vm, vms.known),
+    tryRule(rule, log.machine, vm, vms.knowledge),
   );
 }
 
@@ -35,13 +35,13 @@ export function tryRule(
   vm: string,
   known: HostKnowledge,
 ): string | null {
-  const stages: Stage[] = [];
+  const stages: CoreFixture[] = [];
   const finding = (): string | null => stages.find((each) => each.finding)?.finding ?? null;
   try {
     rule(() => {
-      const stage = new Stage(log, vm, known);
-      stages.push(stage);
-      return stage;
+      const fixture = new CoreFixture(log, vm, known);
+      stages.push(fixture);
+      return fixture;
     });
   } catch (error) {
     // A core that has gone wrong may trip an assertion later, which says less.

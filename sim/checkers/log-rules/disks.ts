@@ -5,78 +5,81 @@ import {
   type CurrentDisks,
   currentDisks,
 } from '../../../src/protocols/ownership/history/current-disks.ts';
-import { BYSTANDER, type LogRules, NEWCOMER, type Trial } from './trial.ts';
+import { BYSTANDER, type LogFixture, type LogRules, NEWCOMER } from './fixture.ts';
 
 export const DISK_RULES: LogRules = {
-  'a-start-follows-snapshots': (trial) => {
-    const disks = defineOn(trial, '/base');
-    for (const overlay of ['/first', '/second']) trial.accepts(trial.ran(overlay));
-    const { host } = trial.run;
-    trial.accepts({ type: 'unregister', ...trial.run });
-    trial.expect(placeOf(disks()) === `/second on ${host}`, 'a backing file would boot');
+  'a-start-follows-snapshots': (fixture) => {
+    const disks = declareCurrentDisk(fixture, '/base');
+    for (const overlay of ['/first', '/second']) fixture.accepts(fixture.ran(overlay));
+    const { host } = fixture.run;
+    fixture.accepts({ type: 'unregister', ...fixture.run });
+    fixture.expect(placeOf(disks()) === `/second on ${host}`, 'a backing file would boot');
   },
-  'a-start-follows-copied-disks': (trial) => {
-    const disks = defineOn(trial, '/base');
-    trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));
-    trial.expect(disks().type === 'unreported', "the source's image still counts as current");
-    trial.accepts(trial.ran('/base'));
-    trial.expect(placeOf(disks()) === `/base on ${NEWCOMER}`, 'the copy does not count as current');
+  'a-start-follows-copied-disks': (fixture) => {
+    const disks = declareCurrentDisk(fixture, '/base');
+    fixture.accepts(fixture.switchOver({ ...fixture.prepare(), copiesDisks: true }));
+    fixture.expect(disks().type === 'unreported', "the source's image still counts as current");
+    fixture.accepts(fixture.ran('/base'));
+    fixture.expect(
+      placeOf(disks()) === `/base on ${NEWCOMER}`,
+      'the copy does not count as current',
+    );
   },
-  'a-doubtful-file-does-not-boot': (trial) => {
-    const { histories } = trial.log;
-    trial.accepts(trial.ran('/base'));
-    const revision = histories.get(trial.vm)?.revision ?? 0;
+  'a-doubtful-file-does-not-boot': (fixture) => {
+    const { histories } = fixture.log;
+    fixture.accepts(fixture.ran('/base'));
+    const revision = histories.get(fixture.vm)?.revision ?? 0;
     const sharedAs = (file: string): CurrentDisks =>
       currentDisks(
         { sharedFiles: [file], localFiles: [], topFiles: [file], revision, areCurrent: false },
-        histories.get(trial.vm),
+        histories.get(fixture.vm),
       );
-    trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));
-    trial.accepts(trial.ran('/base'));
-    trial.expect(
+    fixture.accepts(fixture.switchOver({ ...fixture.prepare(), copiesDisks: true }));
+    fixture.accepts(fixture.ran('/base'));
+    fixture.expect(
       placeOf(sharedAs('/base')) === `/base on ${NEWCOMER}`,
       'a shared volume counts after its copy',
     );
-    trial.expect(
+    fixture.expect(
       sharedAs('/link-to-base').type === 'unmatched',
       'another name hides a copied disk',
     );
   },
-  'a-new-run-inherits-no-drives': (trial) => {
-    const disks = defineOn(trial, '/base');
-    trial.accepts(trial.switchOver({ ...trial.prepare(), copiesDisks: true }));
-    trial.accepts({ type: 'unregister', ...trial.run });
-    trial.accepts({ type: 'register', vm: trial.vm, host: BYSTANDER });
-    trial.expect(disks().type === 'unreported', 'a new start hides an unreported copy');
-    const again = defineOn(trial, '/other');
-    trial.accepts(trial.vouchedClaim());
-    trial.accepts(trial.ran('/unrelated'));
-    const images = trial.log.histories.get(trial.vm)?.images ?? [];
+  'a-new-run-inherits-no-drives': (fixture) => {
+    const disks = declareCurrentDisk(fixture, '/base');
+    fixture.accepts(fixture.switchOver({ ...fixture.prepare(), copiesDisks: true }));
+    fixture.accepts({ type: 'unregister', ...fixture.run });
+    fixture.accepts({ type: 'register', vm: fixture.vm, host: BYSTANDER });
+    fixture.expect(disks().type === 'unreported', 'a new start hides an unreported copy');
+    const again = declareCurrentDisk(fixture, '/other');
+    fixture.accepts(fixture.vouchedClaim());
+    fixture.accepts(fixture.ran('/unrelated'));
+    const images = fixture.log.histories.get(fixture.vm)?.images ?? [];
     const isFollowed = images.some(
       ({ file, formerFiles }) => file === '/unrelated' && formerFiles.includes('/other'),
     );
-    trial.expect(
+    fixture.expect(
       !isFollowed && !placeOf(again()).startsWith('/unrelated'),
       "a drive's name outlives its run",
     );
   },
-  'no-lost-definitions': (trial) => {
-    const key = DEFINITION_PREFIX + trial.vm;
-    const revision = trial.log.documents.byKey.get(key)?.revision ?? 0;
-    const voters = trial.log.hosts.voters();
+  'no-lost-definitions': (fixture) => {
+    const key = DEFINITION_PREFIX + fixture.vm;
+    const revision = fixture.log.documents.byKey.get(key)?.revision ?? 0;
+    const voters = fixture.log.hosts.voters();
     const put = { type: 'put', key, revision, text: 'another' } as const;
-    for (const host of voters) trial.refuses({ ...put, host, revision: revision - 1 });
-    if (trial.isPbft) trial.refuses({ ...put, host: voters[0] ?? '' });
+    for (const host of voters) fixture.refuses({ ...put, host, revision: revision - 1 });
+    if (fixture.isPbft) fixture.refuses({ ...put, host: voters[0] ?? '' });
   },
 };
 
 /** The VM runs on `file`, and the operator truthfully declares that current. Returns what a later start would find. */
-function defineOn(trial: Trial, file: string): () => CurrentDisks {
-  trial.accepts(trial.ran(file));
-  const { histories } = trial.log;
-  const revision = histories.get(trial.vm)?.revision ?? 0;
+function declareCurrentDisk(fixture: LogFixture, file: string): () => CurrentDisks {
+  fixture.accepts(fixture.ran(file));
+  const { histories } = fixture.log;
+  const revision = histories.get(fixture.vm)?.revision ?? 0;
   const files = { sharedFiles: [], localFiles: [file], topFiles: [file] };
-  return () => currentDisks({ ...files, revision, areCurrent: true }, histories.get(trial.vm));
+  return () => currentDisks({ ...files, revision, areCurrent: true }, histories.get(fixture.vm));
 }
 
 function placeOf(disks: CurrentDisks): string {

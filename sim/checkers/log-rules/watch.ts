@@ -8,17 +8,17 @@ import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import type { Site } from '../../operations/site/site.ts';
 import { DISK_RULES } from './disks.ts';
+import { LogFixture, type LogRules } from './fixture.ts';
 import { HOST_RULES } from './hosts.ts';
 import { OWNER_RULES } from './owners.ts';
-import { type LogRules, Trial } from './trial.ts';
 
 export const LOG_RULES: LogRules = { ...OWNER_RULES, ...DISK_RULES, ...HOST_RULES };
 
 export function watchLogRules(site: Site): void {
   takeTurns(site, 'log', 1, LOG_RULES, (rule, { log }, vm) => {
-    const trial = new Trial(log.machine, vm);
-    rule(trial);
-    return trial.finding;
+    const fixture = new LogFixture(log.machine, vm);
+    rule(fixture);
+    return fixture.finding;
   });
 }
 
@@ -46,7 +46,11 @@ export function takeTurns<Rule>(
 }
 
 function idleVms(log: OwnershipMachine): readonly string[] {
-  if (!log.upgrade.isLatest || log.charter.carried !== null || log.notUpgraded().length > 0)
+  if (
+    !log.upgrade.isLatest ||
+    log.eraVoting.passedProposal !== null ||
+    log.hostsNotUpgraded().length > 0
+  )
     return [];
   return log
     .list()

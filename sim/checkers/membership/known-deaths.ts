@@ -15,13 +15,13 @@ function knownWithinUs(hosts: number): number {
 export function unknownDeath(fleet: Fleet): Finding | null {
   const { members, watch } = fleet;
   const withinUs = knownWithinUs(members.size);
-  const away = watch.awayFor(withinUs);
+  const away = watch.membersAbsentFor(withinUs);
   if (away.length === 0) return null;
-  const there = watch.thereFor(withinUs);
+  const reachableMembers = watch.membersReachableFor(withinUs);
   // A lone host cannot tell who died.
-  if (there.length < 2) return null;
+  if (reachableMembers.length < 2) return null;
   for (const member of away) {
-    for (const host of there) {
+    for (const host of reachableMembers) {
       const health = fleet.core(host)?.healthOf(member);
       if (health === undefined || health === 'dead') continue;
       const message = `${member} is gone for ${withinUs / 1e6} s, and ${health} to ${host}`;

@@ -2,7 +2,7 @@
  * Checks that a CRDT replica reads the same as the reference model after the same changes. This
  * catches replicas that converge on a wrong value.
  */
-import { KEYS, type Wish } from '../../fleet/changes.ts';
+import { type ChangeRequest, KEYS } from '../../fleet/changes.ts';
 import type { Fleet } from '../../fleet/fleet.ts';
 import type { Site } from '../../fleet/replicas.ts';
 import type { Finding } from '../../world/violation.ts';
@@ -14,7 +14,7 @@ export function wrongReading({ replicas: { inserts, unread, changes } }: Fleet):
     if (got.join() !== meant.join()) return { message: `an insert made [${got}], not [${meant}]` };
   }
   for (const site of unread) {
-    for (const [what, got, meant] of readingsOf(site, changes.standing(site.known))) {
+    for (const [what, got, meant] of readingsOf(site, changes.effectiveChanges(site.known))) {
       if (got.toSorted().join() === [...new Set(meant)].sort().join()) continue;
       return { message: `${site.id} reads [${got}] in ${what}, not [${meant}]` };
     }
@@ -23,11 +23,16 @@ export function wrongReading({ replicas: { inserts, unread, changes } }: Fleet):
   return null;
 }
 
-function readingsOf({ replica }: Site, standing: readonly Wish[]): readonly Reading[] {
-  const valuesOf = (type: Wish['type'], key: string): readonly number[] =>
-    standing.filter((each) => each.type === type && each.key === key).map(({ value }) => value);
+function readingsOf(
+  { replica }: Site,
+  effectiveChanges: readonly ChangeRequest[],
+): readonly Reading[] {
+  const valuesOf = (type: ChangeRequest['type'], key: string): readonly number[] =>
+    effectiveChanges
+      .filter((each) => each.type === type && each.key === key)
+      .map(({ value }) => value);
   const sums = new Map(
-    standing.filter(({ type }) => type === 'count').map(({ key, value }) => [key, value]),
+    effectiveChanges.filter(({ type }) => type === 'count').map(({ key, value }) => [key, value]),
   );
   return [
     [

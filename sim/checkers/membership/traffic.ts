@@ -5,7 +5,7 @@ import type { Finding } from '../../world/violation.ts';
 export const MESSAGES_PER_SECOND_MAX = 200;
 
 export function tooMuchTraffic({ watch }: Fleet): Finding | null {
-  const { host, messages } = watch.sentMost;
+  const { host, messages } = watch.peakSendRate;
   if (messages <= MESSAGES_PER_SECOND_MAX) return null;
   return { message: `${host} sent ${messages} messages in a second` };
 }

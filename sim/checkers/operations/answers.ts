@@ -45,13 +45,13 @@ export function watchAnswers(site: Site): void {
     const defined =
       command.type === 'define' && history.definitions.get(keyOf(command.vm, command.spec));
     if (defined) defined.endedUs = world.nowUs;
-    const lie = outcome.ok ? lieOf(site, history, call, outcome.value) : null;
+    const lie = outcome.ok ? findFalseAnswer(site, history, call, outcome.value) : null;
     if (lie !== null)
       world.violate('answers', `${command.type} on ${call.host.name} succeeded, but ${lie}`);
   });
 }
 
-function lieOf(site: Site, history: History, call: Call, value: unknown): string | null {
+function findFalseAnswer(site: Site, history: History, call: Call, value: unknown): string | null {
   const { command, beganUs, host } = call;
   switch (command.type) {
     case 'define':
@@ -69,7 +69,7 @@ function lieOf(site: Site, history: History, call: Call, value: unknown): string
       for (const known of history.saved) known.replacedUs = Number.POSITIVE_INFINITY;
       return null;
     case 'start':
-      return lieOfStart(history, call, command.host, value as VmPlace);
+      return findFalseStartAnswer(history, call, command.host, value as VmPlace);
     case 'stop':
     case 'alreadyOff': {
       const isBootedSince = history.boots.some(
@@ -88,15 +88,15 @@ function lieOf(site: Site, history: History, call: Call, value: unknown): string
       history.cancelled.add(command.migrationId);
       return null;
     case 'migrate':
-      return lieOfMigration(site, history, call, value as MigrationReceipt);
+      return findFalseMigrationAnswer(site, history, call, value as MigrationReceipt);
     case 'group':
-      return lieOfChange(site, call, command.change, value as readonly GroupMember[]);
+      return findFalseChangeAnswer(site, call, command.change, value as readonly GroupMember[]);
     default:
       return null;
   }
 }
 
-function lieOfStart(
+function findFalseStartAnswer(
   history: History,
   call: Call,
   wanted: string | undefined,
@@ -110,7 +110,7 @@ function lieOfStart(
   return replacedUs < call.beganUs ? `${vm} booted from a definition that had been replaced` : null;
 }
 
-function lieOfMigration(
+function findFalseMigrationAnswer(
   site: Site,
   history: History,
   call: Call,
@@ -125,7 +125,7 @@ function lieOfMigration(
   return left === undefined ? null : `${guest} still runs on ${from}`;
 }
 
-function lieOfChange(
+function findFalseChangeAnswer(
   site: Site,
   call: Call,
   change: GroupChange,

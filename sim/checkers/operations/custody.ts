@@ -39,9 +39,9 @@ export class Custody {
   }
 
   /** A mismatch that the agents have to resolve by themselves, or null. */
-  unattended(): string | null {
+  findUnresolvedMismatch(): string | null {
     const { vms, copies, agents, world } = this.#site;
-    for (const copy of copies.living) {
+    for (const copy of copies.liveCopies) {
       const { vm, host, simHost, isExecuting } = copy.process;
       if (!copies.isListed(copy)) {
         if (copy.isForgotten) continue;

@@ -21,7 +21,7 @@ export function libvirtLeftover({ world, libvirt }: Site): string | null {
   if (libvirt === null) return null;
   for (const host of world.hosts) {
     const { daemon, keepers } = libvirt.on(host);
-    if (keepers.living.size > 0) return `a keeper lives on ${host.name}`;
+    if (keepers.clientsByPid.size > 0) return `a keeper lives on ${host.name}`;
     for (const { id, qemu, job, definition } of daemon.domains) {
       if (qemu === null) continue;
       const domain = `${id.name} on ${host.name}`;

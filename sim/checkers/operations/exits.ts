@@ -14,7 +14,8 @@ export function watchExits({ journal, world, agents, copies, machines }: Site): 
   });
   journal.on('agentExited', (host, { error, hadStarted }) => {
     if (error instanceof RestartNeeded) return;
-    if (!hadStarted || agents.hurt.has(host) || machines[host.index]?.hasLostRecords) return;
+    if (!hadStarted || agents.hostsWithDiskErrors.has(host) || machines[host.index]?.hasLostRecords)
+      return;
     if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);
     const left = copies.on(host).find(({ process }) => process.runs && !process.isFrozen);
     if (left === undefined) return;

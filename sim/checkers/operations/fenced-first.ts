@@ -16,7 +16,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
   /** All keyed by the names of a host and its peer. */
   const upSinceUs = new Map<string, number>();
   const downSinceUs = new Map<string, number>();
-  const fencedUs = new Map<string, number>();
+  const fencedAtUs = new Map<string, number>();
   const failed = new Set<string>();
   journal.on('agentStarted', (host) => {
     for (const { name } of world.hosts) upSinceUs.delete(`${host.name} ${name}`);
@@ -32,7 +32,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
   journal.on('fencing', (host, { target, stage }) => {
     const pair = `${host.name} ${target.name}`;
     const group = agents.node(host)?.ownership.group();
-    if (stage === 'succeeded') fencedUs.set(pair, world.nowUs);
+    if (stage === 'succeeded') fencedAtUs.set(pair, world.nowUs);
     if (stage === 'failed') failed.add(pair);
     if (stage !== 'begun') return;
     if (group?.leader === null)
@@ -48,7 +48,7 @@ export function watchFencing({ journal, world, agents }: Site): void {
   const judge = (claimant: SimHost, vm: string, from: string, isRaft: boolean): void => {
     const lastRun = agents.log.starts.findLast((start) => start.vm === vm && start.host === from);
     const hasFenced = (host: string): boolean =>
-      (fencedUs.get(`${host} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0);
+      (fencedAtUs.get(`${host} ${from}`) ?? -1) >= (lastRun?.atUs ?? 0);
     if (hasFenced(claimant.name)) return;
     const mayTrust = isRaft && failed.has(`${claimant.name} ${from}`);
     if (mayTrust && world.hosts.some(({ name }) => hasFenced(name))) return;

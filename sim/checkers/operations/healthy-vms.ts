@@ -27,7 +27,7 @@ export class HealthyVms {
    */
   readonly #targets = new Map<string, Copy>();
   /** Copies that an agent may end. */
-  readonly #doomed = new Set<Copy>();
+  readonly #killableCopies = new Set<Copy>();
   /**
    * Booted copies without a stored record. Their start has not succeeded yet, so the agent may undo
    * it.
@@ -90,7 +90,7 @@ export class HealthyVms {
   /** `--discard-copy` asks for the end of the host's paused copy, even if that is the current one. */
   #discards(host: SimHost, vm: string): void {
     for (const copy of this.#site.copies.on(host)) {
-      if (copy.process.vm === vm && !copy.process.isExecuting) this.#doomed.add(copy);
+      if (copy.process.vm === vm && !copy.process.isExecuting) this.#killableCopies.add(copy);
     }
   }
 
@@ -100,7 +100,7 @@ export class HealthyVms {
     const others = copies.of(process.vm);
     if (copy.isKilledFromOutside || this.#mayEnd(host, copy)) {
       // The log may have given the VM to this copy, or post-copy may have depended on it.
-      for (const other of others) if (!other.process.isExecuting) this.#doomed.add(other);
+      for (const other of others) if (!other.process.isExecuting) this.#killableCopies.add(other);
       return;
     }
     const { last } = agents.log.vm(process.vm);
@@ -140,7 +140,7 @@ export class HealthyVms {
       return true;
     return (
       this.#site.machine(host).isIsolated ||
-      (this.#doomed.has(copy) && !this.#site.copies.wasExecuting(copy))
+      (this.#killableCopies.has(copy) && !this.#site.copies.wasExecuting(copy))
     );
   }
 }

@@ -88,7 +88,7 @@ function risksQuorum(
   const [added, removed] =
     command.type === 'seat' ? [[command.host], command.replaces] : [[], command];
   if (!added.every(isReached)) return `gives a vote to ${command.host}, which it cannot reach`;
-  if (removed?.isFenced && isReached(removed.host) && machine.inUse(removed.host).length > 0)
+  if (removed?.isFenced && isReached(removed.host) && machine.vmsOnHost(removed.host).length > 0)
     return `removes ${removed.host} as fenced, which answers and has VMs`;
   const voters = [
     ...new Set([...machine.hosts.voters().filter((each) => each !== removed?.host), ...added]),
@@ -100,7 +100,7 @@ function risksQuorum(
 function lacksEpoch({ agents }: Site, host: SimHost, vm: string): string | null {
   const node = agents.node(host);
   // A domain may be started before it is adopted.
-  if (!node?.vms.known.isDefined(vm)) return null;
+  if (!node?.vms.knowledge.isDefined(vm)) return null;
   const entry = node.ownership.get(vm);
   if (entry?.owner !== host.name || entry.migration !== null)
     return `boots ${vm}, whose entry is ${JSON.stringify(entry)}`;

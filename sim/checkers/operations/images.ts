@@ -57,7 +57,7 @@ export function watchImageRecords({ journal, world, copies, agents, damaged }: S
     if (source.isForgotten || damaged.has(simHost)) return;
     const unmarked = block.images
       .filter((image) => !destination.process.block.images.includes(image))
-      .find(({ path }) => imageRecordsOf(simHost).about([path])[0]?.state !== 'left');
+      .find(({ path }) => imageRecordsOf(simHost).recordsOfFiles([path])[0]?.state !== 'left');
     if (unmarked === undefined) return;
     world.violate(
       'host/marks-images',

@@ -40,7 +40,7 @@ export class LastWrite {
     });
   }
 
-  look(): string | null {
+  check(): string | null {
     const { log } = this.#site.agents;
     for (; this.#seen < log.starts.length; this.#seen += 1) {
       const start = log.starts[this.#seen] as GuestStart;
@@ -54,7 +54,7 @@ export class LastWrite {
         history.isPausedByOperator = false;
       }
       if (history.isPausedByOperator) return `${start.vm} was paused, and runs on ${start.host}`;
-      const flaw = flawOf(start);
+      const flaw = findStartViolation(start);
       if (flaw === null) continue;
       const hasDisks = history.last?.block.images.length !== 0;
       if (hasDisks || !isClaimed) return flaw;
@@ -72,7 +72,7 @@ export class LastWrite {
   }
 }
 
-function flawOf({
+function findStartViolation({
   vm,
   host,
   counter,

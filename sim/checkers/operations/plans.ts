@@ -39,8 +39,12 @@ export function watchPlans(site: Site): void {
   journal.on('planEnded', (host, { plan }) => {
     const stop = stopped.get(plan.id);
     const lie =
-      (before.get(plan.id) ?? []).map((place) => lieAbout(site, plan, place)).find(Boolean) ??
-      (stop?.incarnation === host.incarnation ? begunLate(stop.plan, plan) : null);
+      (before.get(plan.id) ?? [])
+        .map((place) => findFalsePlanStatus(site, plan, place))
+        .find(Boolean) ??
+      (stop?.incarnation === host.incarnation
+        ? findMigrationBegunAfterStop(stop.plan, plan)
+        : null);
     if (lie) world.violate('plans', `the plan to ${plan.goal.type} ${plan.goal.subject} ${lie}`);
   });
   watchRules(site);
@@ -54,21 +58,21 @@ export function watchPlans(site: Site): void {
  * Returns what the plan misreports about a VM that still runs as the same process in the same
  * epoch, or null.
  */
-function lieAbout({ agents }: Site, plan: Plan, { host, status }: Place): string | null {
+function findFalsePlanStatus({ agents }: Site, plan: Plan, { host, status }: Place): string | null {
   const { name, pid, epoch } = status;
   const now = agents.node(host)?.view.guests.get(name);
   const { runner } = agents.log.vm(name);
   if (now?.pid !== pid || now.epoch !== epoch || runner?.host !== host.name) return null;
-  const move = plan.moves.find(({ vm }) => vm === name);
+  const migration = plan.moves.find(({ vm }) => vm === name);
   // A host that returns late may list a VM that was claimed, which the plan then finds at its new host.
-  if (move?.state === 'moved' && move.to !== host.name)
+  if (migration?.state === 'moved' && migration.to !== host.name)
     return `calls ${name} moved, which still runs on ${host.name}`;
-  const isNamed = move !== undefined || plan.stays.some(({ vm }) => vm === name);
+  const isNamed = migration !== undefined || plan.stays.some(({ vm }) => vm === name);
   const isEvacuated = plan.goal.type === 'evacuate' && plan.goal.subject === host.name;
   return isEvacuated && !isNamed ? `says nothing of ${name}, which it leaves behind` : null;
 }
 
-function begunLate(atStop: Plan, atEnd: Plan): string | null {
+function findMigrationBegunAfterStop(atStop: Plan, atEnd: Plan): string | null {
   const late = atEnd.moves.find(({ state }, at) => {
     return state !== 'stopped' && ['waiting', 'stopped'].includes(atStop.moves[at]?.state ?? '');
   });

@@ -5,23 +5,23 @@
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/host.ts';
 
-interface Seen {
+interface ObservedState {
   readonly host: SimHost;
   readonly state: Uint8Array;
 }
 
 export function watchStates(site: Site): void {
   const { journal, world } = site;
-  const first = new Map<string, Seen>();
+  const first = new Map<string, ObservedState>();
   /** By host, the states since its data directory was last replaced. */
-  const histories = new Map<string, Map<string, Seen>>();
+  const histories = new Map<string, Map<string, ObservedState>>();
   journal.on('directoryReplaced', (host) => histories.delete(host.name));
   journal.on('agentStarted', (host, { node }) => {
     const log = node.log;
     log.entryListeners.push(() => {
       const { appliedIndex, leader } = log.group();
       if (appliedIndex === 0) return;
-      const place = `index ${appliedIndex} of era ${log.machine.charter.era.number}`;
+      const place = `index ${appliedIndex} of era ${log.machine.eraVoting.era.number}`;
       const seen = { host, state: log.machine.encode() };
       histories.set(host.name, (histories.get(host.name) ?? new Map()).set(place, seen));
       if (!first.has(place)) first.set(place, seen);

@@ -1,5 +1,5 @@
 import { faultyMax } from '../../../src/protocols/consensus/quorum.ts';
-import { isBearable, otherRun, type PbftChecker } from './facts.ts';
+import { isWithinFaultBound, otherRun, type PbftChecker } from './facts.ts';
 
 /**
  * Checks that honest members execute the same batch at each sequence number, as long as at most f
@@ -12,7 +12,7 @@ export const agreement: PbftChecker = {
     // Too few signers: two sets of this size need not share an honest member.
     if (2 * length - facts.members <= faultyMax(facts.members))
       return `member ${by} ran a batch on the word of ${length} of ${facts.members}`;
-    const other = isBearable(facts) ? otherRun(facts, certificate) : null;
+    const other = isWithinFaultBound(facts) ? otherRun(facts, certificate) : null;
     if (other === null) return null;
     const { sequence, view } = certificate.vote;
     return `member ${by} ran another batch at ${sequence} in view ${view} than was run in view ${other.vote.view}`;

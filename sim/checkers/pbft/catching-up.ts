@@ -1,5 +1,8 @@
-import { checkOf } from '../../../src/protocols/pbft/certificate.ts';
-import { type Court, judge } from '../../../src/protocols/pbft/evidence/evidence.ts';
+import { signatureCheckOf } from '../../../src/protocols/pbft/certificate.ts';
+import {
+  type EvidenceContext,
+  evaluateProof,
+} from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type { Effect, Input, Pbft, Signed } from '../../../src/protocols/pbft/types.ts';
@@ -13,7 +16,7 @@ import type { Observer, PbftFacts } from './facts.ts';
  */
 export class CatchingUp implements Observer {
   readonly name = 'catching-up';
-  readonly #court: Court;
+  readonly #court: EvidenceContext;
   readonly #pbft: Pbft;
   /** The view that the member must enter, or zero if none. */
   #provenView = 0;
@@ -33,7 +36,7 @@ export class CatchingUp implements Observer {
     }
     if (input.type === 'verified') this.#checking -= 1;
     if (input.type === 'message' && input.message.type === 'said')
-      this.#hears(input.message.signed);
+      this.#onStatement(input.message.signed);
     return null;
   }
 
@@ -42,14 +45,15 @@ export class CatchingUp implements Observer {
     return null;
   }
 
-  #hears(signed: Signed): void {
+  #onStatement(signed: Signed): void {
     const court = this.#court;
     const { member = 0, body } = decodeStatement(court.domain, signed.statement) ?? {};
     if (body?.type !== 'newView') return;
     const { view, isRecollecting } = this.#pbft.status();
-    const isDeaf = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
-    if (isDeaf || body.view <= Math.max(view, this.#provenView)) return;
-    const isValid = court.isSigned(checkOf(member, signed)) && judge(court, [signed]) === null;
+    const mayDropMessage = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
+    const isValid =
+      court.isSigned(signatureCheckOf(member, signed)) && evaluateProof(court, [signed]) === null;
     if (isValid) this.#provenView = body.view;
   }
 }

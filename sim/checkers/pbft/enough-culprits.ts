@@ -1,5 +1,5 @@
 import { weakQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
-import { culprits } from '../../../src/protocols/pbft/evidence/forensics.ts';
+import { findFaultyReplicas } from '../../../src/protocols/pbft/evidence/forensics.ts';
 import { courtOf } from './court.ts';
 import { otherRun, type PbftChecker } from './facts.ts';
 
@@ -13,10 +13,11 @@ export const enoughCulprits: PbftChecker = {
     const other = otherRun(facts, certificate);
     if (other === null) return null;
     const { members, liars, newViews } = facts;
-    const convictions = culprits(courtOf(members), certificate, other, [...newViews]);
+    const convictions = findFaultyReplicas(courtOf(members), certificate, other, [...newViews]);
     const guilty = new Set(convictions.map(({ accused }) => accused));
-    const wronged = [...guilty].find((member) => !liars.has(member));
-    if (wronged !== undefined) return `honest member ${wronged} is found guilty of a fork`;
+    const convictedHonestMember = [...guilty].find((member) => !liars.has(member));
+    if (convictedHonestMember !== undefined)
+      return `honest member ${convictedHonestMember} is found guilty of a fork`;
     const least = weakQuorumOf(members);
     if (guilty.size >= least) return null;
     return `a fork at ${certificate.vote.sequence} convicts ${guilty.size} members, not ${least}`;

@@ -39,7 +39,7 @@ export interface PbftChecker {
 }
 
 /** True if at most f members are faulty, which PBFT tolerates. */
-export function isBearable({ members, liars }: PbftFacts): boolean {
+export function isWithinFaultBound({ members, liars }: PbftFacts): boolean {
   return liars.size <= faultyMax(members);
 }
 

@@ -1,5 +1,8 @@
-import { isSound } from '../../../src/protocols/pbft/certificate.ts';
-import { type Court, judge } from '../../../src/protocols/pbft/evidence/evidence.ts';
+import { isValidStatement } from '../../../src/protocols/pbft/certificate.ts';
+import {
+  type EvidenceContext,
+  evaluateProof,
+} from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
 import type {
@@ -21,11 +24,11 @@ import type { Observer, PbftFacts } from './facts.ts';
 export class LiesConvicted implements Observer {
   readonly name = 'lies-convicted';
   readonly #liars: ReadonlySet<MemberId>;
-  readonly #court: Court;
+  readonly #court: EvidenceContext;
   readonly #pbft: Pbft;
   readonly #firstVotes = new Map<string, Signed>();
   readonly #judged = new Set<Uint8Array>();
-  readonly #owed = new Map<MemberId, Offence>();
+  readonly #expectedConvictions = new Map<MemberId, Offence>();
   readonly #convicted = new Set<MemberId>();
   #checking = 0;
 
@@ -36,12 +39,16 @@ export class LiesConvicted implements Observer {
   }
 
   input(input: Input): string | null {
-    if (this.#owed.size > 0 && this.#checking === 0 && this.#pbft.status().halted === null) {
-      return `has proof against ${[...this.#owed].join('; ')}, and convicts nobody`;
+    if (
+      this.#expectedConvictions.size > 0 &&
+      this.#checking === 0 &&
+      this.#pbft.status().halted === null
+    ) {
+      return `has proof against ${[...this.#expectedConvictions].join('; ')}, and convicts nobody`;
     }
     if (input.type === 'verified') this.#checking -= 1;
     if (input.type === 'message' && input.message.type === 'said')
-      this.#hears(input.message.signed);
+      this.#onStatement(input.message.signed);
     return null;
   }
 
@@ -50,26 +57,26 @@ export class LiesConvicted implements Observer {
     if (effect.type !== 'convicted') return null;
     const { accused, offence, proof } = effect.conviction;
     this.#convicted.add(accused);
-    this.#owed.delete(accused);
-    return judge(this.#court, proof)?.offence === offence
+    this.#expectedConvictions.delete(accused);
+    return evaluateProof(this.#court, proof)?.offence === offence
       ? null
       : `convicts ${accused} of ${offence} without proof`;
   }
 
-  #hears(signed: Signed): void {
+  #onStatement(signed: Signed): void {
     const { member = 0, body } = decodeStatement(this.#court.domain, signed.statement) ?? {};
     if (body === undefined || !this.#liars.has(member) || this.#convicted.has(member)) return;
     const { stable, isRecollecting } = this.#pbft.status();
-    const isDeaf = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
-    if (isDeaf || this.#judged.has(signed.statement)) return;
+    const mayDropMessage = isRecollecting || this.#checking >= PBFT_LIMITS.uncheckedPerMember;
+    if (mayDropMessage || this.#judged.has(signed.statement)) return;
     this.#judged.add(signed.statement);
     if (!('vote' in body)) return this.#judge([signed]);
     const { view, sequence } = body.vote;
-    const isHeeded =
+    const isProcessed =
       sequence > stable &&
       sequence <= stable + this.#court.window &&
-      isSound(member, body, this.#court);
-    if (!isHeeded) return;
+      isValidStatement(member, body, this.#court);
+    if (!isProcessed) return;
     const place = `${member} ${view} ${sequence}`;
     const first = this.#firstVotes.get(place);
     if (first === undefined) this.#firstVotes.set(place, signed);
@@ -77,7 +84,7 @@ export class LiesConvicted implements Observer {
   }
 
   #judge(proof: readonly Signed[]): void {
-    const conviction = judge(this.#court, proof);
-    if (conviction !== null) this.#owed.set(conviction.accused, conviction.offence);
+    const conviction = evaluateProof(this.#court, proof);
+    if (conviction !== null) this.#expectedConvictions.set(conviction.accused, conviction.offence);
   }
 }

@@ -3,7 +3,7 @@ import type { Body, Effect, Input, Pbft } from '../../../src/protocols/pbft/type
 import type { Observer, PbftFacts } from './facts.ts';
 
 /** Longer than any message delay in the scenario, so a timeout need not grow beyond this. */
-const AMPLE_US = 10_000_000;
+const SUFFICIENT_TIMEOUT_US = 10_000_000;
 
 /**
  * Checks that a member suspects a primary only with a reason, lengthens its timeout after each
@@ -52,7 +52,7 @@ export class ViewTimeouts implements Observer {
     }
     if (effect.type !== 'setTimer' || effect.id !== 'view') return null;
     this.#timeoutUs = effect.atUs - this.#nowUs;
-    const hasGrown = this.#timeoutUs > Math.min(this.#expiredUs, AMPLE_US);
+    const hasGrown = this.#timeoutUs > Math.min(this.#expiredUs, SUFFICIENT_TIMEOUT_US);
     return hasGrown ? null : 'waits no longer than in the view that failed before';
   }
 

@@ -9,7 +9,7 @@ import type {
   Vote,
 } from '../../../src/protocols/pbft/types.ts';
 import { DOMAIN } from '../../pbft/group.ts';
-import { isBearable, type Observer, type PbftFacts } from './facts.ts';
+import { isWithinFaultBound, type Observer, type PbftFacts } from './facts.ts';
 
 /**
  * Checks that each view has one NEW-VIEW, backed by a quorum, that members enter it only through
@@ -58,7 +58,7 @@ export class Views implements Observer {
 
   #accepts({ view, sequence, digest }: Vote): string | null {
     const { changedTo, liars, members, ran } = this.#facts;
-    if (view === 1 || !isBearable(this.#facts)) return null;
+    if (view === 1 || !isWithinFaultBound(this.#facts)) return null;
     if ((changedTo.get(view)?.size ?? 0) + liars.size < quorumOf(members))
       return `votes in view ${view}, to which no quorum has changed`;
     const viewChanges = this.#entered.get(view) ?? [];

@@ -57,55 +57,57 @@ export class PbftWatch {
     return {
       status: pbft.status,
       step: (input, nowUs) => {
-        for (const each of observers) this.#blame(member, each.name, each.input?.(input, nowUs));
+        for (const each of observers)
+          this.#reportViolation(member, each.name, each.input?.(input, nowUs));
         const effects = pbft.step(input, nowUs);
         for (const effect of effects)
-          if (effect.type !== 'send') this.#did(member, effect, observers);
+          if (effect.type !== 'send') this.#onEffect(member, effect, observers);
         return effects;
       },
     };
   }
 
-  #did(member: MemberId, effect: Effect, observers: readonly Observer[]): void {
-    if (effect.type === 'persist') this.#wrote(effect.records);
-    if (effect.type === 'executed') this.#executed(member, effect.certificate);
-    if (effect.type === 'convicted') this.#convicted(member, effect.conviction);
+  #onEffect(member: MemberId, effect: Effect, observers: readonly Observer[]): void {
+    if (effect.type === 'persist') this.#onPersist(effect.records);
+    if (effect.type === 'executed') this.#onExecuted(member, effect.certificate);
+    if (effect.type === 'convicted') this.#onConvicted(member, effect.conviction);
     // The scenario never rolls a disk back, so a member must never forget a promise.
-    if (effect.type === 'forgot') this.#blame(member, 'promises-kept', `forgot ${effect.what}`);
-    for (const each of observers) this.#blame(member, each.name, each.effect?.(effect));
+    if (effect.type === 'forgot')
+      this.#reportViolation(member, 'promises-kept', `forgot ${effect.what}`);
+    for (const each of observers) this.#reportViolation(member, each.name, each.effect?.(effect));
     const body = effect.type === 'sign' && decodeStatement(DOMAIN, effect.statement)?.body;
     if (!body) return;
     const { changedTo } = this.#facts;
     if (body.type === 'viewChange')
       changedTo.set(body.view, new Set(changedTo.get(body.view)).add(member));
-    for (const each of observers) this.#blame(member, each.name, each.signs?.(body));
+    for (const each of observers) this.#reportViolation(member, each.name, each.signs?.(body));
   }
 
-  #blame(member: MemberId, checker: string, fault: string | null | undefined): void {
+  #reportViolation(member: MemberId, checker: string, fault: string | null | undefined): void {
     if (fault) this.#world.violate(checker, `member ${member} ${fault}`);
   }
 
-  #executed(by: MemberId, certificate: Certificate): void {
-    this.#tell((checker) => checker.executed?.(this.#facts, by, certificate) ?? null);
+  #onExecuted(by: MemberId, certificate: Certificate): void {
+    this.#runCheckers((checker) => checker.executed?.(this.#facts, by, certificate) ?? null);
     const { sequence, digest } = certificate.vote;
     const known = this.#facts.ran.get(sequence) ?? [];
     if (known.some(({ vote }) => vote.digest === digest)) return;
     this.#facts.ran.set(sequence, [...known, certificate]);
   }
 
-  #convicted(by: MemberId, conviction: Conviction): void {
+  #onConvicted(by: MemberId, conviction: Conviction): void {
     this.#world.sometimes('a liar was convicted');
-    this.#tell((checker) => checker.convicted?.(this.#facts, by, conviction) ?? null);
+    this.#runCheckers((checker) => checker.convicted?.(this.#facts, by, conviction) ?? null);
   }
 
-  #wrote(records: readonly PbftRecord[]): void {
+  #onPersist(records: readonly PbftRecord[]): void {
     for (const record of records)
       if (record.type === 'entered') this.#facts.newViews.add(record.newView);
   }
 
-  #tell(look: (checker: PbftChecker) => string | null): void {
+  #runCheckers(check: (checker: PbftChecker) => string | null): void {
     for (const checker of this.#checkers) {
-      const message = look(checker);
+      const message = check(checker);
       if (message !== null) this.#world.violate(checker.name, message);
     }
   }

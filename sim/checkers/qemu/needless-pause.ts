@@ -20,11 +20,11 @@ export class NeedlessPause {
     this.#copies = copies;
   }
 
-  look(nowUs: number): string | null {
+  check(nowUs: number): string | null {
     for (const { vm, runner, lostBecause, isPausedByOperator } of this.#log.vms.values()) {
-      const isWell = runner !== null || lostBecause !== null || isPausedByOperator;
+      const isRunningOrExcused = runner !== null || lostBecause !== null || isPausedByOperator;
       const sinceUs = this.#excusedUs.get(vm);
-      if (isWell || sinceUs === undefined || this.#copies(vm).some(isSilent)) {
+      if (isRunningOrExcused || sinceUs === undefined || this.#copies(vm).some(isSilent)) {
         this.#excusedUs.set(vm, nowUs);
       } else if (nowUs - sinceUs > PAUSE_MAX_US) {
         return `${vm} has been paused for ${PAUSE_MAX_US / 1e6} s, and every QEMU of it answers`;

@@ -10,7 +10,7 @@ export function commitNeverRegresses(): RaftChecker {
       commits.delete(id);
       return null;
     },
-    saidCommit: ({ id }, commit) => {
+    reportedCommit: ({ id }, commit) => {
       const before = commits.get(id) ?? 0;
       commits.set(id, commit);
       return commit < before ? `${id} went from ${before} back to ${commit}` : null;

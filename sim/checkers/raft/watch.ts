@@ -35,7 +35,7 @@ export interface RaftChecker {
   readonly started?: (replica: Replica) => string | null;
   readonly elected?: (leader: Replica, term: number) => string | null;
   readonly wrote?: (replica: Replica, entry: Entry, previousTerm: number) => string | null;
-  readonly saidCommit?: (replica: Replica, commit: number) => string | null;
+  readonly reportedCommit?: (replica: Replica, commit: number) => string | null;
   readonly applied?: (replica: Replica, entry: Entry) => string | null;
   readonly committed?: (commit: Commit) => string | null;
   /** A replica writes term and vote. `before` is the previous write, or the state found at the start. */
@@ -115,52 +115,55 @@ export function raftCheckers(): readonly RaftChecker[] {
 type Hook = Exclude<keyof RaftChecker, 'name'>;
 type Args<H extends Hook> = Parameters<NonNullable<RaftChecker[H]>>;
 
-interface Look<H extends Hook> {
+interface NamedCheck<H extends Hook> {
   readonly name: string;
-  readonly look: NonNullable<RaftChecker[H]>;
+  readonly check: NonNullable<RaftChecker[H]>;
 }
 
 /** Passes events to every checker, and their findings to the world. */
 export class RaftWatch {
   readonly #world: World;
-  readonly #looks: { readonly [H in Hook]: readonly Look<H>[] };
+  readonly #checksByHook: { readonly [H in Hook]: readonly NamedCheck<H>[] };
 
   constructor(world: World, checkers: readonly RaftChecker[]) {
     this.#world = world;
-    this.#looks = {
-      started: looksOf(checkers, 'started'),
-      elected: looksOf(checkers, 'elected'),
-      wrote: looksOf(checkers, 'wrote'),
-      saidCommit: looksOf(checkers, 'saidCommit'),
-      applied: looksOf(checkers, 'applied'),
-      committed: looksOf(checkers, 'committed'),
-      vowed: looksOf(checkers, 'vowed'),
-      promised: looksOf(checkers, 'promised'),
-      granted: looksOf(checkers, 'granted'),
-      voted: looksOf(checkers, 'voted'),
-      won: looksOf(checkers, 'won'),
-      counts: looksOf(checkers, 'counts'),
-      leased: looksOf(checkers, 'leased'),
-      did: looksOf(checkers, 'did'),
+    this.#checksByHook = {
+      started: checksForHook(checkers, 'started'),
+      elected: checksForHook(checkers, 'elected'),
+      wrote: checksForHook(checkers, 'wrote'),
+      reportedCommit: checksForHook(checkers, 'reportedCommit'),
+      applied: checksForHook(checkers, 'applied'),
+      committed: checksForHook(checkers, 'committed'),
+      vowed: checksForHook(checkers, 'vowed'),
+      promised: checksForHook(checkers, 'promised'),
+      granted: checksForHook(checkers, 'granted'),
+      voted: checksForHook(checkers, 'voted'),
+      won: checksForHook(checkers, 'won'),
+      counts: checksForHook(checkers, 'counts'),
+      leased: checksForHook(checkers, 'leased'),
+      did: checksForHook(checkers, 'did'),
     };
   }
 
   /** True when a checker uses `hook`. Callers need not build the arguments of an unused hook. */
-  cares(hook: Hook): boolean {
-    return this.#looks[hook].length > 0;
+  usesHook(hook: Hook): boolean {
+    return this.#checksByHook[hook].length > 0;
   }
 
   tell<H extends Hook>(hook: H, a: Args<H>[0], b?: Args<H>[1], c?: Args<H>[2]): void {
-    for (const { name, look } of this.#looks[hook]) {
-      const message = (look as (a: unknown, b: unknown, c: unknown) => string | null)(a, b, c);
+    for (const { name, check } of this.#checksByHook[hook]) {
+      const message = (check as (a: unknown, b: unknown, c: unknown) => string | null)(a, b, c);
       if (message !== null) this.#world.violate(name, message);
     }
   }
 }
 
-function looksOf<H extends Hook>(checkers: readonly RaftChecker[], hook: H): readonly Look<H>[] {
+function checksForHook<H extends Hook>(
+  checkers: readonly RaftChecker[],
+  hook: H,
+): readonly NamedCheck<H>[] {
   return checkers.flatMap((checker) => {
-    const look = checker[hook];
-    return look === undefined ? [] : [{ name: checker.name, look }];
+    const check = checker[hook];
+    return check === undefined ? [] : [{ name: checker.name, check }];
   });
 }

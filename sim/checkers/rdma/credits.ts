@@ -18,7 +18,7 @@ export class RdmaCredits {
     this.finding ??= `session ${session}: chunk ${seq} left beyond a window of ${known.slots} chunks`;
   }
 
-  landed(session: number, seq: number): void {
+  onWritten(session: number, seq: number): void {
     this.#sessions.get(session)?.held.delete(seq);
   }
 }

@@ -5,13 +5,13 @@ import type { Chunk } from '../../rdma/messages.ts';
 import type { NicObserver } from '../../rdma/queue-pair.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';
 import { RdmaCredits } from './credits.ts';
-import { RdmaLandings } from './landings.ts';
+import { RdmaPageWriteChecker } from './page-writes.ts';
 import { RdmaPaths } from './paths.ts';
 import { RdmaRegions } from './regions.ts';
 import { RdmaWrites } from './writes.ts';
 
 export class RdmaWatch implements NicObserver {
-  readonly landings: RdmaLandings = new RdmaLandings();
+  readonly pageWrites: RdmaPageWriteChecker = new RdmaPageWriteChecker();
   readonly writes: RdmaWrites = new RdmaWrites();
   readonly paths: RdmaPaths = new RdmaPaths();
   readonly credits: RdmaCredits = new RdmaCredits();

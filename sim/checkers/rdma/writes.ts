@@ -21,14 +21,14 @@ export class RdmaWrites {
 
   placed({ memory, session }: RdmaRegion, page: number, version: number): void {
     const what = `a write of session ${session} into page ${page}`;
-    if (memory.isRunning) this.#found(`${what} came after the guest resumed`);
-    if (this.#revoked.has(session)) this.#found(`${what} came after it was revoked`);
+    if (memory.isRunning) this.#recordFinding(`${what} came after the guest resumed`);
+    if (this.#revoked.has(session)) this.#recordFinding(`${what} came after it was revoked`);
     const newest = this.#newest.get(memory) ?? session;
-    if (newest > session) this.#found(`${what} came in session ${newest}`);
-    if (memory.read(page) > version) this.#found(`${what} came late, over something newer`);
+    if (newest > session) this.#recordFinding(`${what} came in session ${newest}`);
+    if (memory.read(page) > version) this.#recordFinding(`${what} came late, over something newer`);
   }
 
-  #found(message: string): void {
+  #recordFinding(message: string): void {
     this.finding ??= message;
   }
 }

@@ -14,8 +14,8 @@ export class SimRamFile extends SimMemory {
     this.#touched[page] = 1;
   }
 
-  override land(page: number, bytes: Uint8Array | null): void {
-    super.land(page, bytes);
+  override writePage(page: number, bytes: Uint8Array | null): void {
+    super.writePage(page, bytes);
     this.#touched[page] = 1;
   }
 

@@ -57,7 +57,7 @@ export class BlockLayer {
    * The reason why the guest must not run on these drives now. Null if every drive durably holds
    * the VM's last write.
    */
-  flaw(): string | null {
+  findDiskInconsistency(): string | null {
     for (const [drive, { image }] of this.drives) {
       const block = this.#storage.lastWrites.firstStaleBlock(this.#vm, drive, image);
       if (block !== null) return `lost a write to block ${block} (${image.path})`;

@@ -8,9 +8,9 @@ import {
   differenceBetween,
   type VmDefinition,
 } from '../../../src/hypervisors/vmm/definition.ts';
-import { toldDisk } from '../../../src/hypervisors/vmm/disk-terms.ts';
+import { pickDiskDescription } from '../../../src/hypervisors/vmm/disk-parameters.ts';
 import { findDisks } from '../../../src/hypervisors/vmm/disks/find-disks.ts';
-import { drivesIn } from '../../../src/hypervisors/vmm/inventory.ts';
+import { parseDrives } from '../../../src/hypervisors/vmm/inventory.ts';
 import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { QemuProcess } from '../../../src/ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../src/ports/vmm/source-disks.ts';
@@ -32,20 +32,20 @@ export function* describeDrives(
   guests: HostGuests,
   process: QemuProcess,
   launch: Launch,
-  wishes: DiskCopyOptions,
+  options: DiskCopyOptions,
 ): Steps<DescribedLaunch> {
   const vm = yield* readDefinition(process);
   const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);
   if (used.length === 0) return { launch, disks: [] };
   const isDeclared = (file: string): boolean =>
-    wishes.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
+    options.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
   const declared = new Set(used.filter(isDeclared));
   const files = simImageFiles(guests);
-  const disks = yield* findDisks({ process, files, drives: vm.drives, declared }, wishes);
+  const disks = yield* findDisks({ process, files, drives: vm.drives, declared }, options);
   const settled = [...declared, ...[...disks.copied, ...disks.shared].map(({ file }) => file)];
   const local = used.find((file) => !settled.includes(file));
   if (local !== undefined) throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${local} is not shared`);
-  return { launch: { ...launch, vm, disks }, disks: disks.copied.map(toldDisk) };
+  return { launch: { ...launch, vm, disks }, disks: disks.copied.map(pickDiskDescription) };
 }
 
 /** Fails if the drives have changed since `launch` was described, as after a snapshot. */
@@ -61,5 +61,5 @@ export function* checkDrivesUnchanged(
 
 function* readDefinition(process: QemuProcess): Steps<VmDefinition> {
   const answer = yield* call((done) => process.execute('query-block', {}, done));
-  return { ...MACHINE, drives: drivesIn(answer, '/') };
+  return { ...MACHINE, drives: parseDrives(answer, '/') };
 }

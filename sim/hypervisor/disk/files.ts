@@ -26,12 +26,12 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
       };
     },
     identityOf,
-    placeOf: (file) => file,
+    identityOrRealPathOf: (file) => file,
     isDevice: () => false,
     writtenMs: (file) => existing(storage, file).version,
     inodeOf: identityOf,
     isOnNetworkStorage: (file) => file.startsWith(SHARED_VOLUME),
-    whyNoPlace: () => null,
+    pathObstacle: () => null,
     freeSpaceFor: () => ({ fileSystem: 0, directory: '/', freeBytes: ENDLESS, sizeBytes: ENDLESS }),
     sample: (files, done) =>
       guests.answer(done, () => {

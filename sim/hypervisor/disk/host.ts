@@ -2,8 +2,8 @@
 
 import type { DiskHost, ProcessDisks } from '../../../src/ports/vmm/disk-host.ts';
 import type { Target } from '../../../src/ports/vmm/disk-images.ts';
-import { foldedRun } from '../../../src/protocols/migration/digest-runs.ts';
-import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
+import { compactRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
 import type { GuestProcess } from '../guest-process.ts';
@@ -28,7 +28,7 @@ export function simDiskHost(guests: HostGuests): DiskHost {
       digests: (firstPage, pageCount, done) =>
         guests.answer(done, () => {
           return attempt(() => [
-            foldedRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
+            compactRun(existing(storage, file).digests(firstPage, pageCount, digestKey)),
           ]);
         }),
       close: (done) => guests.answer(done, () => succeeded(undefined)),
@@ -39,8 +39,8 @@ export function simDiskHost(guests: HostGuests): DiskHost {
         checkMarked(guests, target);
         return attempt(() => new SimDiskWriter(guests, imageOf(target, storage), digestKey));
       }),
-    sendCue: (lane, done) => sendSurvey(lane, new Uint8Array(0), done),
-    awaitCue: (lane, done) =>
+    sendReadySignal: (lane, done) => sendSurvey(lane, new Uint8Array(0), done),
+    awaitReadySignal: (lane, done) =>
       receiveSurvey(guests, lane, (cue) => done(cue.ok ? succeeded(undefined) : cue)),
   };
 }
@@ -69,7 +69,7 @@ function checkUnused({ host, world }: HostGuests, { file, hasMedium }: Target): 
 
 function checkMarked({ host }: HostGuests, { file, holds }: Target): void {
   if (holds === 'medium' || storageOf(host).find(file) === null) return;
-  if (imageRecordsOf(host).about([file])[0]?.state === 'arriving') return;
+  if (imageRecordsOf(host).recordsOfFiles([file])[0]?.state === 'arriving') return;
   host.world.violate(
     'host/marks-images',
     `${host.name} writes to ${file} without marking it incomplete`,

@@ -75,9 +75,9 @@ export class SimImage extends SimMemory {
     this.version += 1;
   }
 
-  override land(page: number, bytes: Uint8Array | null): void {
+  override writePage(page: number, bytes: Uint8Array | null): void {
     if (!this.#unflushed.has(page)) this.#unflushed.set(page, this.page(page).slice());
-    super.land(page, bytes);
+    super.writePage(page, bytes);
     this.version += 1;
   }
 
@@ -86,7 +86,7 @@ export class SimImage extends SimMemory {
   }
 
   loseUnflushed(): void {
-    for (const [page, bytes] of this.#unflushed) super.land(page, bytes);
+    for (const [page, bytes] of this.#unflushed) super.writePage(page, bytes);
     this.#unflushed.clear();
   }
 }

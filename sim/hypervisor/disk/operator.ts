@@ -24,7 +24,7 @@ export function installDisk(host: SimHost, vm: string): string {
 export function maybeSnapshot(guests: HostGuests, vm: string, id: number): void {
   if (id % SNAPSHOT_EVERY !== 0) return;
   guests.later(SOON_US, () => {
-    const qemu = guests.living.find((process) => process.vm === vm && process.isExecuting);
+    const qemu = guests.liveProcesses.find((process) => process.vm === vm && process.isExecuting);
     if (qemu?.block.drives.has('vda') !== true) return;
     const isMigrating = qemu.block.serverPath !== null;
     guests.host.world.sometimes('a snapshot was taken during a migration', isMigrating);

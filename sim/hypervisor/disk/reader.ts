@@ -5,8 +5,8 @@
 import { PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import type { PageSendCounters, PageSender } from '../../../src/ports/transport.ts';
 import type { Closable, DiskReader, Lane, WantedBlocks } from '../../../src/ports/vmm/disk-host.ts';
-import type { OutgoingDisk } from '../../../src/ports/vmm/disk-terms.ts';
-import { pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
+import type { OutgoingDisk } from '../../../src/ports/vmm/disk-parameters.ts';
+import { pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import {
   type Completion,
   DwcpError,
@@ -69,7 +69,7 @@ export class SimDiskReader implements DiskReader {
         const end = Math.min(pageCount, first + BLOCKS_PER_READ);
         for (let block = first; block < end; block += 1) {
           if (!this.#isWanted(served.value, wanted, block)) continue;
-          this.#staging.land(block, served.value.node.image.page(block));
+          this.#staging.writePage(block, served.value.node.image.page(block));
           batch.add(block);
         }
         if (end === pageCount) return done(succeeded(this.#send(batch)));
@@ -79,7 +79,7 @@ export class SimDiskReader implements DiskReader {
     readFrom(0);
   }
 
-  awaitLanded(done: Completion<void>): void {
+  awaitWritten(done: Completion<void>): void {
     this.#waiting = { isOver: () => this.#batchesInFlight === 0, done };
     this.#wake();
   }
@@ -89,9 +89,9 @@ export class SimDiskReader implements DiskReader {
   }
 
   /** Does nothing: the simulated link never sends a memory page as a reference to a disk block. */
-  startNaming(): void {}
+  startDeduplication(): void {}
 
-  stopNaming(): void {}
+  stopDeduplication(): void {}
 
   close(): void {
     this.#error ??= new DwcpError('ERR_DWCP_CANCELLED', 'the reader is closed');
@@ -102,7 +102,9 @@ export class SimDiskReader implements DiskReader {
 
   #export(name: string): Outcome<BlockExport> {
     if (this.#error !== null) return failed(this.#error);
-    const qemu = this.#guests.living.find(({ block }) => block.serverPath === this.#socketPath);
+    const qemu = this.#guests.liveProcesses.find(
+      ({ block }) => block.serverPath === this.#socketPath,
+    );
     qemu?.catchUp();
     const served = qemu?.block.exports.get(name);
     if (served?.isClosing === false && qemu?.isFrozen === false) return succeeded(served);
@@ -121,8 +123,11 @@ export class SimDiskReader implements DiskReader {
     if (wanted.kind === 'index') return false;
     if (wanted.kind === 'dirty') return bitmaps.get(wanted.bitmap)?.blocks.has(block) === true;
     if (this.#survey === null) return !node.image.isZero(block);
-    const theirs = this.#survey.subarray(block * PAGE_HASH_BYTES, (block + 1) * PAGE_HASH_BYTES);
-    return Buffer.compare(theirs, node.image.hashes(block, 1)) !== 0;
+    const destinationHash = this.#survey.subarray(
+      block * PAGE_HASH_BYTES,
+      (block + 1) * PAGE_HASH_BYTES,
+    );
+    return Buffer.compare(destinationHash, node.image.hashes(block, 1)) !== 0;
   }
 
   #wake(): void {

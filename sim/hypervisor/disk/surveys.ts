@@ -52,15 +52,15 @@ function transferOf({ transferId, epoch, digestKey }: Lane, memory: SimMemory) {
 }
 
 class WatchedPage extends SimMemory {
-  readonly #onLanded: (bytes: Uint8Array) => void;
+  readonly #onWritten: (bytes: Uint8Array) => void;
 
-  constructor(onLanded: (bytes: Uint8Array) => void) {
+  constructor(onWritten: (bytes: Uint8Array) => void) {
     super(1);
-    this.#onLanded = onLanded;
+    this.#onWritten = onWritten;
   }
 
-  override land(page: number, bytes: Uint8Array | null): void {
-    super.land(page, bytes);
-    this.#onLanded(this.bytes);
+  override writePage(page: number, bytes: Uint8Array | null): void {
+    super.writePage(page, bytes);
+    this.#onWritten(this.bytes);
   }
 }

@@ -19,7 +19,7 @@ export class TrueImageRecords {
     this.#log = log;
   }
 
-  look(): string | null {
+  check(): string | null {
     for (const { vm, last } of this.#log.vms.values()) {
       const before = this.#last.get(vm) ?? null;
       if (before === last) continue;
@@ -33,7 +33,7 @@ export class TrueImageRecords {
     return null;
   }
 
-  lookWhenHealed(): string | null {
+  checkWhenHealed(): string | null {
     for (const { vm, runner } of this.#log.vms.values()) {
       if (runner === null) continue;
       for (const { path } of runner.block.images) {
@@ -54,6 +54,6 @@ export class TrueImageRecords {
   }
 
   #stateOf({ host }: GuestInstance, file: string): string | undefined {
-    return imageRecordsOf(this.#world.hostNamed(host)).about([file])[0]?.state;
+    return imageRecordsOf(this.#world.hostNamed(host)).recordsOfFiles([file])[0]?.state;
   }
 }

@@ -3,7 +3,7 @@
 import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import type { Closable, DiskWriter, Lane } from '../../../src/ports/vmm/disk-host.ts';
-import { listedRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageRun } from '../../../src/protocols/migration/digest-runs.ts';
 import {
   type Completion,
   type DwcpError,
@@ -76,7 +76,7 @@ export class SimDiskWriter implements DiskWriter {
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const all = this.#digests ?? this.#image.digests(0, this.#image.pageCount, this.#digestKey);
     const at = firstPage * PAGE_DIGEST_BYTES;
-    const run = listedRun(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES));
+    const run = perPageRun(all.slice(at, at + pageCount * PAGE_DIGEST_BYTES));
     this.#guests.answer(done, () => succeeded([run]));
   }
 }

@@ -12,11 +12,15 @@ const FULL_DISK_PERMYRIAD = 800;
 /** The chance of a fault that the scenario allows as `often`. */
 const OFTEN_PERMYRIAD = 5_000;
 const EARLY_DEATH_US = [5_000, 50_000] as const;
-const LOOK_US = [2_000, 6_000] as const;
+const POLL_INTERVAL_US = [2_000, 6_000] as const;
 /** Longer than QMP's time-out. */
 const SILENCE_US = [11_000_000, 14_000_000] as const;
 
-export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcopy: boolean): void {
+export function injectDestinationFaults(
+  guests: HostGuests,
+  qemu: SimQemu,
+  mayPostcopy: boolean,
+): void {
   const { host, world } = guests;
   const random = host.random('destination faults');
   const strikes = (fault: QemuFault, permyriad: number): boolean => {
@@ -45,7 +49,7 @@ export function troubleDestination(guests: HostGuests, qemu: SimQemu, mayPostcop
 }
 
 function killAtSwitchover(guests: HostGuests, qemu: SimQemu): void {
-  guests.later(LOOK_US, () => {
+  guests.later(POLL_INTERVAL_US, () => {
     if (guests.world.log.vm(qemu.vm).runner === null) killIfWaiting(qemu);
     else if (qemu.isAlive) killAtSwitchover(guests, qemu);
   });

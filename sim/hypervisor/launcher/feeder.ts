@@ -71,7 +71,7 @@ export class SimFeeder implements Feeder {
     };
   }
 
-  say(bytes: Uint8Array): void {
+  sendToSource(bytes: Uint8Array): void {
     this.#options.incoming.onReturn(bytes);
   }
 
@@ -96,8 +96,8 @@ export class SimFeeder implements Feeder {
     const { description, digestKey } = this.#options.incoming;
     const memory = new SimMemory(description.memoryBytes / PAGE_BYTES);
     for (const { type, value, body } of this.#records) {
-      if (type === RECORD.page) memory.land(value, body);
-      if (type === RECORD.zeroPage) memory.land(value, null);
+      if (type === RECORD.page) memory.writePage(value, body);
+      if (type === RECORD.zeroPage) memory.writePage(value, null);
     }
     return (firstPage, pageCount) => memory.runs(firstPage, pageCount, digestKey);
   }

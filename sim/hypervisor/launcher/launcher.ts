@@ -45,7 +45,7 @@ class SimLauncher implements QemuLauncher {
 
   attach(reference: GuestReference, done: Completion<Guest | null>): void {
     const guests = this.#guests;
-    const isAlive = guests.living.some(({ pid }) => pid === reference.pid);
+    const isAlive = guests.liveProcesses.some(({ pid }) => pid === reference.pid);
     const found = attempt(() => qemuRecordsOf(guests.host).recover(reference, isAlive));
     if (!found.ok) return guests.answer(done, () => found);
     if (found.value === null) return guests.answer(done, () => succeeded(null));
@@ -68,7 +68,9 @@ class SimLauncher implements QemuLauncher {
     const guests = this.#guests;
     const runs = qemuRecordsOf(guests.host).runs();
     return runs.map((run) => {
-      const qemu = guests.living.find((each) => runRecordsOf(each).directory === run.directory);
+      const qemu = guests.liveProcesses.find(
+        (each) => runRecordsOf(each).directory === run.directory,
+      );
       return {
         ...run.describe(qemu?.reference.socketPath ?? null),
         destroy: (done) => {

@@ -1,7 +1,7 @@
 /** The `DestinationSlot` port on a simulated host. */
 
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { readDestinationTerms } from '../../../src/hypervisors/qemu/launch/destination-terms.ts';
+import { readDestinationParameters } from '../../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
@@ -23,7 +23,7 @@ import type { SimQemu } from '../qemu/qemu.ts';
 import { recordQemu } from '../qemu/run-directory.ts';
 import { simQemuGuest } from '../source/guest.ts';
 import { simRamDigests } from '../source/memory.ts';
-import { troubleDestination } from './faults.ts';
+import { injectDestinationFaults } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
 
 /**
@@ -50,13 +50,13 @@ export class SimSlot implements DestinationSlot {
 
   constructor(guests: HostGuests, options: IncomingOptions) {
     const { description, former } = options;
-    const terms = readDestinationTerms(description.launch);
+    const parameters = readDestinationParameters(description.launch);
     const formerRam = former === undefined ? null : (guests.find(former.reference)?.ram ?? null);
     this.#guests = guests;
     this.#options = options;
-    this.#settings = terms.settings;
-    this.#diskFiles = terms.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
-    this.isDirectOffered = terms.isDirectOffered;
+    this.#settings = parameters.settings;
+    this.#diskFiles = parameters.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
+    this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRam = description.launch['hasSharedRam'] === true;
     this.mayFillEarly = this.keepsRam && guests.world.fillsEarly === true;
     this.hasFormerRam = formerRam !== null;
@@ -97,7 +97,7 @@ export class SimSlot implements DestinationSlot {
     const isAgain = this.#started.length > 0;
     world.sometimes('a destination QEMU was started again on its RAM', isAgain && this.keepsRam);
     this.#started.push(qemu);
-    troubleDestination(guests, qemu, this.#options.mayPostcopy === true);
+    injectDestinationFaults(guests, qemu, this.#options.mayPostcopy === true);
     return {
       guest: simQemuGuest(guests, qemu),
       streamPath: `${qemu.reference.socketPath}-incoming`,

@@ -7,8 +7,8 @@ import type { DwcpError, Outcome } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 
 /** Enough polls for an unresponsive QEMU to recover and execute a pending `cont`. */
-const LOOKS = 30;
-const LOOK_US = [500_000, 500_000] as const;
+const POLLS_MAX = 30;
+const POLL_INTERVAL_US = [500_000, 500_000] as const;
 
 export function checkResumes(guests: HostGuests, hypervisor: Hypervisor): Hypervisor {
   const prepare = hypervisor.prepareIncoming.bind(hypervisor);
@@ -26,16 +26,16 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
     resume((resumed) => {
       // `ERR_DWCP_CLOSED` comes from an agent that is stopping, so no operator sees it.
       if (!resumed.ok && resumed.error.code !== 'ERR_DWCP_CLOSED') {
-        look(guests, incoming.reference, resumed.error, LOOKS);
+        pollForResume(guests, incoming.reference, resumed.error, POLLS_MAX);
       }
-      noteFullDisk(guests, incoming.reference, resumed);
+      recordLossOnFullDisk(guests, incoming.reference, resumed);
       done(resumed);
     });
   const arrivePaused = incoming.arrivePaused?.bind(incoming);
   if (arrivePaused === undefined) return;
   incoming.arrivePaused = (done) =>
     arrivePaused((arrived) => {
-      noteFullDisk(guests, incoming.reference, arrived);
+      recordLossOnFullDisk(guests, incoming.reference, arrived);
       done(arrived);
     });
 }
@@ -44,16 +44,25 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
  * Marks the VM as legitimately lost after ENOSPC: dwcp does not take over a VM that it cannot
  * record, so the VM waits for an operator.
  */
-function noteFullDisk(guests: HostGuests, { name }: GuestReference, taken: Outcome<unknown>): void {
+function recordLossOnFullDisk(
+  guests: HostGuests,
+  { name }: GuestReference,
+  taken: Outcome<unknown>,
+): void {
   if (taken.ok || !taken.error.message.includes('ENOSPC')) return;
   guests.world.log.vm(name).lostBecause = 'its destination was full';
 }
 
-function look(guests: HostGuests, reference: GuestReference, error: DwcpError, left: number): void {
+function pollForResume(
+  guests: HostGuests,
+  reference: GuestReference,
+  error: DwcpError,
+  left: number,
+): void {
   const qemu = guests.find(reference);
   if (qemu === null || left === 0) return;
   if (!qemu.isExecuting)
-    return guests.later(LOOK_US, () => look(guests, reference, error, left - 1));
+    return guests.later(POLL_INTERVAL_US, () => pollForResume(guests, reference, error, left - 1));
   const what = `${qemu.vm} runs on ${qemu.host}, although its resume failed: ${error.message}`;
   guests.host.world.violate('failed-resume', what);
 }

@@ -1,6 +1,6 @@
 /** An agent's connection to the model of libvirtd: latency, and what each call waits for. */
 import {
-  type Begun,
+  type BeginResult,
   type DomainId,
   type DomainState,
   type LibvirtConnection,
@@ -11,7 +11,7 @@ import {
 } from '../../../src/ports/libvirt/daemon.ts';
 import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
-import { isIncoming, notRunning, refusal, type SimDomain } from './domain.ts';
+import { isIncoming, notRunningError, refusal, type SimDomain } from './domain.ts';
 import type { Keepers } from './keepers.ts';
 import type { Client, SimLibvirtd } from './libvirtd.ts';
 import { Phases } from './phases.ts';
@@ -51,7 +51,7 @@ export class SimConnection implements LibvirtConnection {
   }
 
   lookup(name: string, done: Completion<DomainId | null>): void {
-    this.#about<DomainId | null>(
+    this.#callOnDomain<DomainId | null>(
       'lookup',
       { name },
       done,
@@ -61,18 +61,18 @@ export class SimConnection implements LibvirtConnection {
   }
 
   state(id: DomainId, done: Completion<DomainState>): void {
-    this.#about('state', id, done, ({ state }, reply) => reply(succeeded(state)), OFF);
+    this.#callOnDomain('state', id, done, ({ state }, reply) => reply(succeeded(state)), OFF);
   }
 
   xml(id: DomainId, flags: number, done: Completion<string>): void {
-    this.#about('xml', id, done, ({ qemu, definition, liveXml }, reply) => {
+    this.#callOnDomain('xml', id, done, ({ qemu, definition, liveXml }, reply) => {
       const isLive = qemu !== null && (flags & XML_FLAGS.inactive) === 0;
       reply(succeeded(isLive ? liveXml : (definition ?? liveXml)));
     });
   }
 
   isPersistent(id: DomainId, done: Completion<boolean>): void {
-    this.#about('isPersistent', id, done, ({ definition }, reply) =>
+    this.#callOnDomain('isPersistent', id, done, ({ definition }, reply) =>
       reply(succeeded(definition !== null)),
     );
   }
@@ -91,16 +91,16 @@ export class SimConnection implements LibvirtConnection {
   }
 
   start(id: DomainId, done: Completion<void>): void {
-    this.#about('start', id, done, (domain, reply) => this.#daemon.start(domain, reply));
+    this.#callOnDomain('start', id, done, (domain, reply) => this.#daemon.start(domain, reply));
   }
 
   resume(id: DomainId, done: Completion<void>): void {
-    this.#about('resume', id, done, (domain, reply) => this.#daemon.resume(domain, reply));
+    this.#callOnDomain('resume', id, done, (domain, reply) => this.#daemon.resume(domain, reply));
   }
 
   shutdown(id: DomainId, done: Completion<void>): void {
     this.#modify('shutdown', id, done, (domain, reply) => {
-      if (!domain.qemu?.runs) return reply(notRunning());
+      if (!domain.qemu?.runs) return reply(notRunningError());
       domain.ask(
         reply,
         (qemu) => qemu.run('system_powerdown'),
@@ -110,13 +110,15 @@ export class SimConnection implements LibvirtConnection {
   }
 
   destroy(id: DomainId, done: Completion<void>): void {
-    this.#about('destroy', id, done, (domain, reply) =>
-      domain.qemu === null ? reply(notRunning()) : domain.terminate(() => reply(DONE)),
+    this.#callOnDomain('destroy', id, done, (domain, reply) =>
+      domain.qemu === null ? reply(notRunningError()) : domain.terminate(() => reply(DONE)),
     );
   }
 
   autostart(id: DomainId, done: Completion<boolean>): void {
-    this.#about('autostart', id, done, ({ autostart }, reply) => reply(succeeded(autostart)));
+    this.#callOnDomain('autostart', id, done, ({ autostart }, reply) =>
+      reply(succeeded(autostart)),
+    );
   }
 
   setAutostart(id: DomainId, isOn: boolean, done: Completion<void>): void {
@@ -128,7 +130,9 @@ export class SimConnection implements LibvirtConnection {
   }
 
   snapshots(id: DomainId, done: Completion<readonly Snapshot[]>): void {
-    this.#about('snapshots', id, done, ({ snapshots }, reply) => reply(succeeded(snapshots)));
+    this.#callOnDomain('snapshots', id, done, ({ snapshots }, reply) =>
+      reply(succeeded(snapshots)),
+    );
   }
 
   defineSnapshot(id: DomainId, snapshot: Snapshot, done: Completion<void>): void {
@@ -148,33 +152,37 @@ export class SimConnection implements LibvirtConnection {
   }
 
   qmp(id: DomainId, command: string, args: QmpArguments, done: Completion<unknown>): void {
-    this.#about('qmp', id, done, (domain, reply) =>
-      domain.takeTurn(false, reply, () =>
+    this.#callOnDomain('qmp', id, done, (domain, reply) =>
+      domain.enqueueCall(false, reply, () =>
         domain.ask(reply, (qemu) => qemu.run(command, args), reply),
       ),
     );
   }
 
   hasJob(id: DomainId, done: Completion<boolean>): void {
-    this.#about<boolean>(
+    this.#callOnDomain<boolean>(
       'hasJob',
       id,
       done,
       (domain, reply) => {
         const answer = (): void => reply(succeeded(domain.job !== null));
         if (isIncoming(domain.job)) answer();
-        else domain.takeTurn(false, reply, answer);
+        else domain.enqueueCall(false, reply, answer);
       },
       false,
     );
   }
 
   abortJob(id: DomainId, done: Completion<void>): void {
-    this.#about('abortJob', id, done, (domain, reply) => this.#phases.abortJob(domain, reply));
+    this.#callOnDomain('abortJob', id, done, (domain, reply) =>
+      this.#phases.abortJob(domain, reply),
+    );
   }
 
-  begin(id: DomainId, flags: number, done: Completion<Begun>): void {
-    this.#about('begin', id, done, (domain, reply) => this.#phases.begin(domain, flags, reply));
+  begin(id: DomainId, flags: number, done: Completion<BeginResult>): void {
+    this.#callOnDomain('begin', id, done, (domain, reply) =>
+      this.#phases.begin(domain, flags, reply),
+    );
   }
 
   prepare(phase: Phase, done: Completion<Uint8Array>): void {
@@ -182,17 +190,19 @@ export class SimConnection implements LibvirtConnection {
   }
 
   perform(id: DomainId, phase: Phase, done: Completion<void>): void {
-    this.#about('perform', id, done, (domain, reply) => this.#phases.perform(domain, phase, reply));
+    this.#callOnDomain('perform', id, done, (domain, reply) =>
+      this.#phases.perform(domain, phase, reply),
+    );
   }
 
   finish(name: string, flags: number, isCancelled: boolean, done: Completion<void>): void {
-    this.#about('finish', { name }, done, (domain, reply) =>
+    this.#callOnDomain('finish', { name }, done, (domain, reply) =>
       this.#phases.finish(domain, flags, isCancelled, reply),
     );
   }
 
   confirm(id: DomainId, flags: number, isCancelled: boolean, done: Completion<void>): void {
-    this.#about('confirm', id, done, (domain, reply) =>
+    this.#callOnDomain('confirm', id, done, (domain, reply) =>
       this.#phases.confirm(domain, flags, isCancelled, reply),
     );
   }
@@ -202,9 +212,9 @@ export class SimConnection implements LibvirtConnection {
     this.#call('watch', done, (reply) => reply(DONE));
   }
 
-  keep(label: string, done: Completion<ProcessId>): void {
+  startKeeper(label: string, done: Completion<ProcessId>): void {
     const kept = this.#isClosed
-      ? failed<never>(ended())
+      ? failed<never>(connectionEndedError())
       : succeeded(this.#keepers.start(this.#client, label));
     this.#toAgent(() => done(kept));
   }
@@ -217,18 +227,18 @@ export class SimConnection implements LibvirtConnection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#daemon.release(this.#client, 'agent');
-    for (const done of this.#pending) this.#toAgent(() => done(failed(ended())));
+    for (const done of this.#pending) this.#toAgent(() => done(failed(connectionEndedError())));
     this.#pending.clear();
   }
 
   #lose(): void {
     if (this.#isClosed) return;
     this.close();
-    for (const listener of this.#closeListeners) listener(ended());
+    for (const listener of this.#closeListeners) listener(connectionEndedError());
   }
 
   #call<T>(name: string, done: Completion<T>, work: (reply: Completion<T>) => void): void {
-    if (this.#isClosed) return this.#toAgent(() => done(failed(ended())));
+    if (this.#isClosed) return this.#toAgent(() => done(failed(connectionEndedError())));
     const daemon = this.#daemon;
     const call: Completion<T> = (outcome) => done(outcome);
     const reply: Completion<T> = (outcome) =>
@@ -246,7 +256,7 @@ export class SimConnection implements LibvirtConnection {
   }
 
   /** Without `ifMissing`, a call about an unknown domain fails. */
-  #about<T>(
+  #callOnDomain<T>(
     call: string,
     { name }: Pick<DomainId, 'name'>,
     done: Completion<T>,
@@ -267,8 +277,8 @@ export class SimConnection implements LibvirtConnection {
   }
 
   #modify<T>(call: string, id: DomainId, done: Completion<T>, work: Work<T>): void {
-    this.#about(call, id, done, (domain, reply) =>
-      domain.takeTurn(true, reply, () => work(domain, reply)),
+    this.#callOnDomain(call, id, done, (domain, reply) =>
+      domain.enqueueCall(true, reply, () => work(domain, reply)),
     );
   }
 
@@ -278,6 +288,6 @@ export class SimConnection implements LibvirtConnection {
   }
 }
 
-export function ended(): DwcpError {
+export function connectionEndedError(): DwcpError {
   return new DwcpError('ERR_DWCP_CLOSED', 'the connection to libvirtd ended');
 }

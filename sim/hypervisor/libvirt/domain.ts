@@ -32,7 +32,7 @@ export class SimDomain {
   isLocked = false;
   readonly #daemon: SimLibvirtd;
   /** The calls that wait for QEMU's monitor. */
-  readonly #asking = new Set<Completion<never>>();
+  readonly #pendingMonitorCalls = new Set<Completion<never>>();
   #lastExit: Pick<DomainState, 'hasCrashed'> = {};
   #waiting: (() => void)[] = [];
 
@@ -62,15 +62,18 @@ export class SimDomain {
   }
 
   /** Waits up to 30 s for the calls before it. A call that `modifies` also waits for a migration. */
-  takeTurn(modifies: boolean, done: Completion<never>, work: () => void): void {
+  enqueueCall(modifies: boolean, done: Completion<never>, work: () => void): void {
     let isOver = false;
     const once = (run: () => void) => (): void => {
       if (isOver) return;
       isOver = true;
       run();
     };
-    const isBarred = (): boolean => (modifies ? this.job !== null : isIncoming(this.job));
-    this.when(() => isOver || (this.#asking.size === 0 && !isBarred()), once(work));
+    const isBlockedByJob = (): boolean => (modifies ? this.job !== null : isIncoming(this.job));
+    this.when(
+      () => isOver || (this.#pendingMonitorCalls.size === 0 && !isBlockedByJob()),
+      once(work),
+    );
     if (isOver) return;
     const timeOut = () =>
       done(refusal('Timed out during operation: cannot acquire state change lock'));
@@ -83,12 +86,12 @@ export class SimDomain {
    */
   ask<T>(done: Completion<never>, work: (qemu: SimQemu) => T, then: (answer: T) => void): void {
     const { qemu } = this;
-    if (qemu === null) return done(notRunning());
+    if (qemu === null) return done(notRunningError());
     const call: Completion<never> = (outcome) => done(outcome);
-    this.#asking.add(call);
+    this.#pendingMonitorCalls.add(call);
     qemu.monitor.submit(this.#daemon.drawUs(), () => {
       const answer = work(qemu);
-      if (!this.#asking.delete(call)) return;
+      if (!this.#pendingMonitorCalls.delete(call)) return;
       then(answer);
       this.changed();
     });
@@ -114,15 +117,15 @@ export class SimDomain {
     this.qemu = null;
     this.job = null;
     this.isAskedToEnd = false;
-    const asking = [...this.#asking];
-    this.#asking.clear();
+    const asking = [...this.#pendingMonitorCalls];
+    this.#pendingMonitorCalls.clear();
     for (const done of asking) done(refusal('QEMU unexpectedly closed the monitor'));
     this.changed();
   }
 
   /** libvirtd has died. The job stays, as it does in the domain's status file. */
   forgetCalls(): void {
-    this.#asking.clear();
+    this.#pendingMonitorCalls.clear();
     this.#waiting = [];
     this.isLocked = false;
   }
@@ -136,6 +139,6 @@ export function refusal(message: string): ReturnType<typeof failed<never>> {
   return failed(new DwcpError('ERR_DWCP_GUEST_STATE', message));
 }
 
-export function notRunning(): ReturnType<typeof refusal> {
+export function notRunningError(): ReturnType<typeof refusal> {
   return refusal('Requested operation is not valid: domain is not running');
 }

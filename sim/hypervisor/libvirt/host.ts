@@ -1,6 +1,6 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
 
-import { notesIn } from '../../../src/hypervisors/libvirt/notes.ts';
+import { openDomainRecords } from '../../../src/hypervisors/libvirt/domain-records.ts';
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
@@ -14,14 +14,14 @@ import { failed, succeeded } from '../../../src/util/errors.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import { storageOf } from '../disk/storage.ts';
 import { simProcessStorage } from '../disk/volume-access.ts';
-import { type HostGuests, living } from '../host-guests.ts';
+import { type HostGuests, requireAlive } from '../host-guests.ts';
 import { SimFeeder } from '../launcher/feeder.ts';
-import { unmetOn } from '../needs.ts';
+import { findUnmetNeeds } from '../needs.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import { SimQemu } from '../qemu/qemu.ts';
 import { dataDirOf } from '../record-files.ts';
 import { pageCarrier, simRamDigests, simSourceMemory } from '../source/memory.ts';
-import { ended, SimConnection } from './connection.ts';
+import { connectionEndedError, SimConnection } from './connection.ts';
 import { Keepers } from './keepers.ts';
 import { SimLibvirtd } from './libvirtd.ts';
 import { simDomainRam } from './ram.ts';
@@ -51,7 +51,8 @@ export class LibvirtMachine {
 
   /** The QEMU with this pid, alive or not. */
   qemu(pid: number): SimQemu {
-    const known = this.#qemus.get(pid) ?? this.guests.living.find((each) => each.pid === pid);
+    const known =
+      this.#qemus.get(pid) ?? this.guests.liveProcesses.find((each) => each.pid === pid);
     assert(known instanceof SimQemu, 'the driver knows the pid from this host');
     return known;
   }
@@ -65,16 +66,17 @@ export class LibvirtMachine {
           guests.answer(done, () =>
             daemon.status === 'up' || daemon.status === 'hung'
               ? succeeded(new SimConnection(daemon, keepers))
-              : failed(ended()),
+              : failed(connectionEndedError()),
           ),
       },
       hook: { keepOwners: () => {} },
-      notes: notesIn(storageOf(guests.host).records, `${dataDirOf(guests.host)}/domains`),
+      notes: openDomainRecords(storageOf(guests.host).records, `${dataDirOf(guests.host)}/domains`),
       snapshots: this.#snapshots(),
       streams: this.#streams(),
       ram: simDomainRam(this),
       disks: this.#disks(),
-      findUnmet: (needs, done) => guests.answer(done, () => succeeded(unmetOn(guests, needs))),
+      findUnmet: (needs, done) =>
+        guests.answer(done, () => succeeded(findUnmetNeeds(guests, needs))),
       checkXml: () => {},
       findQemu: (name, uuid) => {
         const qemu = daemon.domain(name)?.qemu ?? null;
@@ -115,7 +117,7 @@ export class LibvirtMachine {
     const port = (): SimQemuProcess => new SimQemuProcess(guests, this.qemu(pid));
     return {
       storage: simProcessStorage(guests, () => this.qemu(pid)),
-      isAlive: () => qemu?.isAlive ?? keepers.living.has(pid),
+      isAlive: () => qemu?.isAlive ?? keepers.clientsByPid.has(pid),
       isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
       isAskedToEnd: () => daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
       freeze: (done) => port().freeze(done),
@@ -145,7 +147,7 @@ export class LibvirtMachine {
       },
       openFeeder: (options) => new SimFeeder(guests, options),
       openArrivedDigests: (pid, { digestKey }) =>
-        simRamDigests(guests, () => living(this.qemu(pid)), digestKey),
+        simRamDigests(guests, () => requireAlive(this.qemu(pid)), digestKey),
     };
   }
 }

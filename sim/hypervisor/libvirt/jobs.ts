@@ -4,7 +4,7 @@ import { isOver } from '../qemu/states.ts';
 import { isIncoming, type SimDomain } from './domain.ts';
 import type { SimLibvirtd } from './libvirtd.ts';
 
-const LOOK_US = 5_000;
+const POLL_INTERVAL_US = 5_000;
 /** The capabilities that libvirt turns on for a migration. It leaves `x-ignore-shared` alone. */
 const CAPABILITIES = ['return-path', 'pause-before-switchover'];
 
@@ -58,7 +58,8 @@ export function undo(domain: SimDomain, then: () => void): void {
   };
   const { job } = domain;
   domain.ask(then, step, (isDone) => {
-    if (!isDone) return domain.qemu?.after(LOOK_US, () => domain.job === job && undo(domain, then));
+    if (!isDone)
+      return domain.qemu?.after(POLL_INTERVAL_US, () => domain.job === job && undo(domain, then));
     domain.endJob();
     then();
   });

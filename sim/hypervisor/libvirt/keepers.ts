@@ -7,7 +7,7 @@ const FIRST_PID = 1_000_000;
 
 export class Keepers {
   /** By pid. */
-  readonly living: Map<number, Client> = new Map();
+  readonly clientsByPid: Map<number, Client> = new Map();
   readonly #labels = new Map<number, string>();
   readonly #daemon: SimLibvirtd;
   #nextPid = FIRST_PID;
@@ -19,7 +19,7 @@ export class Keepers {
   start(client: Client, label: string): ProcessId {
     const pid = this.#nextPid;
     this.#nextPid += 1;
-    this.living.set(pid, client);
+    this.clientsByPid.set(pid, client);
     this.#labels.set(pid, label);
     client.holders.add(pid);
     return { pid, startTicks: 0 };
@@ -30,13 +30,13 @@ export class Keepers {
   }
 
   kill(pid: number): void {
-    const client = this.living.get(pid);
-    this.living.delete(pid);
+    const client = this.clientsByPid.get(pid);
+    this.clientsByPid.delete(pid);
     this.#labels.delete(pid);
     if (client !== undefined) this.#daemon.release(client, pid);
   }
 
   killAll(): void {
-    for (const pid of this.living.keys()) this.kill(pid);
+    for (const pid of this.clientsByPid.keys()) this.kill(pid);
   }
 }

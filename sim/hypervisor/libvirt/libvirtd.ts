@@ -115,7 +115,7 @@ export class SimLibvirtd {
   }
 
   start(domain: SimDomain, done: Completion<void>): void {
-    domain.takeTurn(true, done, () => {
+    domain.enqueueCall(true, done, () => {
       if (domain.definition === null) return done(refusal('Domain not found'));
       this.launch(domain, domain.definition, false, done, (qemu) => {
         qemu.fill();
@@ -126,7 +126,7 @@ export class SimLibvirtd {
   }
 
   resume(domain: SimDomain, done: Completion<void>): void {
-    domain.takeTurn(true, done, () => {
+    domain.enqueueCall(true, done, () => {
       if (domain.qemu?.runs) return done(refusal('domain is already running'));
       domain.ask(
         done,

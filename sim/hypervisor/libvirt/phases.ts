@@ -1,9 +1,9 @@
 /** The five phases of a migration in the model of libvirtd. */
-import { type Begun, MIGRATE_FLAGS, type Phase } from '../../../src/ports/libvirt/daemon.ts';
+import { type BeginResult, MIGRATE_FLAGS, type Phase } from '../../../src/ports/libvirt/daemon.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { isOver } from '../qemu/states.ts';
-import { type Job, notRunning, refusal, type SimDomain } from './domain.ts';
+import { type Job, notRunningError, refusal, type SimDomain } from './domain.ts';
 import { abandonJob, setCapabilities, undo } from './jobs.ts';
 import type { Client, SimLibvirtd } from './libvirtd.ts';
 
@@ -20,9 +20,9 @@ export class Phases {
     this.#client = client;
   }
 
-  begin(domain: SimDomain, flags: number, done: Completion<Begun>): void {
-    domain.takeTurn(true, done, () => {
-      if (domain.qemu === null) return done(notRunning());
+  begin(domain: SimDomain, flags: number, done: Completion<BeginResult>): void {
+    domain.enqueueCall(true, done, () => {
+      if (domain.qemu === null) return done(notRunningError());
       if (domain.snapshots.some(({ kind }) => kind === 'snapshot'))
         return done(refusal('cannot migrate domain with snapshots'));
       if (flags & MIGRATE_FLAGS.changeProtection) this.#take(domain, 'begun');
@@ -60,7 +60,7 @@ export class Phases {
 
   abortJob(domain: SimDomain, done: Completion<void>): void {
     const { job, qemu } = domain;
-    if (qemu === null) return done(notRunning());
+    if (qemu === null) return done(notRunningError());
     if (job === null) return done(refusal('no job is active on the domain'));
     if (job.phase === 'prepared') return done(refusal('cannot abort incoming migration'));
     job.isAborted = true;
@@ -90,7 +90,7 @@ export class Phases {
         // libvirtd can die between the `cont` and its answer.
         this.#daemon.after(this.#daemon.drawUs(), () => {
           if (domain.job === job) domain.endJob();
-          done(domain.qemu === qemu ? DONE : notRunning());
+          done(domain.qemu === qemu ? DONE : notRunningError());
         });
       }),
     );
@@ -110,11 +110,11 @@ export class Phases {
   #follow(domain: SimDomain, done: Completion<void>, fail: (why: string) => void): void {
     const { qemu, job } = domain;
     const sending = qemu?.sending;
-    if (!qemu || !sending || !job) return done(notRunning());
+    if (!qemu || !sending || !job) return done(notRunningError());
     const reaches = (isThere: () => boolean, then: () => void): void =>
       domain.when(
         () => domain.qemu !== qemu || isOver(sending.status) || isThere(),
-        () => (domain.qemu === qemu ? then() : done(notRunning())),
+        () => (domain.qemu === qemu ? then() : done(notRunningError())),
       );
     const end = (): void => {
       if (sending.status !== 'completed') return fail(`migration job: ${sending.status}`);

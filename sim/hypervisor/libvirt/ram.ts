@@ -6,7 +6,7 @@ import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { SimRamFile } from '../direct/ram-file.ts';
-import { type HostGuests, living } from '../host-guests.ts';
+import { type HostGuests, requireAlive } from '../host-guests.ts';
 import { PAGE_BYTES, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
@@ -15,13 +15,13 @@ import { trackWritesInSlices } from '../write-tracker.ts';
 import type { LibvirtMachine } from './host.ts';
 
 const FREE_BYTES = 2 ** 30;
-const CARRIED_US = [10, 5_000] as const;
+const TRANSFER_DELAY_US = [10, 5_000] as const;
 
 export function simDomainRam(machine: LibvirtMachine): DomainRam {
   const { guests } = machine;
   const ramOf = (qemu: SimQemu): SimRamFile => {
     assert(qemu.ram !== null, 'only shared RAM takes the direct path');
-    living(qemu);
+    requireAlive(qemu);
     return qemu.ram;
   };
   return {
@@ -66,7 +66,9 @@ function deviceCarrier(
 ): DeviceCarrier {
   const { sockets } = guests;
   const listenPath = `${options.listenPath}.filtered`;
-  const whole = passThrough({ ...options, listenPath }, (run) => guests.later(CARRIED_US, run));
+  const whole = passThrough({ ...options, listenPath }, (run) =>
+    guests.later(TRANSFER_DELAY_US, run),
+  );
   const ends: LocalEnd[] = [];
   let release = (): void => {};
   sockets.listen(options.listenPath, 'agent', (near) => {

@@ -57,8 +57,8 @@ export class QemuFaults {
   }
 
   started(qemu: SimQemu): void {
-    if (this.#strikes('slowMemory', 1)) qemu.pageUs = this.#draw(SLOW_PAGE_US);
-    qemu.isOld = this.#strikes('oldRelease', 1);
+    if (this.#shouldInject('slowMemory', 1)) qemu.pageUs = this.#draw(SLOW_PAGE_US);
+    qemu.isOld = this.#shouldInject('oldRelease', 1);
     qemu.onStatus = (status) => {
       if (status === 'failed') this.#maybeSilence(qemu, 2);
       this.#disturb(qemu);
@@ -74,14 +74,14 @@ export class QemuFaults {
 
   answerDelayUs(command: string): number {
     const oneIn = command.startsWith('query-') ? 30 : 2;
-    return this.#strikes('lateAnswer', oneIn) ? this.#draw(LATE_ANSWER_US) : 0;
+    return this.#shouldInject('lateAnswer', oneIn) ? this.#draw(LATE_ANSWER_US) : 0;
   }
 
   /** Called before a write to the run directory. May throw ENOSPC. */
-  beforeNote(): void {
+  beforeRecordWrite(): void {
     const { isDiskFull } = this;
     this.isDiskFull = false;
-    if (isDiskFull || this.#strikes('fullDisk', 3))
+    if (isDiskFull || this.#shouldInject('fullDisk', 3))
       throw new Error('ENOSPC: no space left on device');
   }
 
@@ -90,16 +90,16 @@ export class QemuFaults {
     oneIn: number,
     rangeUs: readonly [number, number] = SILENCE_US,
   ): void {
-    if (this.#strikes('silence', oneIn)) qemu.monitor.silence(this.#draw(rangeUs));
+    if (this.#shouldInject('silence', oneIn)) qemu.monitor.silence(this.#draw(rangeUs));
   }
 
   #disturb(qemu: SimQemu): void {
     const isArriving = qemu.isIncoming && qemu.sending === null && qemu.receiving !== null;
-    if (isArriving && this.#strikes('destinationDeath', 4)) {
+    if (isArriving && this.#shouldInject('destinationDeath', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#kill(qemu));
     }
-    if (qemu.runs && this.#strikes('nestedGuest', 8)) qemu.isNesting = true;
-    if (qemu.runs && this.#strikes('operatorPause', 4)) {
+    if (qemu.runs && this.#shouldInject('nestedGuest', 8)) qemu.isNesting = true;
+    if (qemu.runs && this.#shouldInject('operatorPause', 4)) {
       qemu.after(this.#draw(SOON_US), () => this.#pause(qemu));
     }
   }
@@ -132,7 +132,7 @@ export class QemuFaults {
    * `buggify` fires on one call in four, which is too often for most faults here, so `oneIn` lowers
    * the rate.
    */
-  #strikes(fault: QemuFault, oneIn: number): boolean {
+  #shouldInject(fault: QemuFault, oneIn: number): boolean {
     const { world } = this.#host;
     const allowed = this.#allows(fault);
     if (!allowed || this.#draw([1, oneIn]) > 1) return false;

@@ -4,7 +4,7 @@ import type { SimQemu } from './qemu.ts';
 
 export interface MonitorClient {
   greeted(): void;
-  heard(event: QmpEvent): void;
+  deliverEvent(event: QmpEvent): void;
   /** Called when QEMU has exited. */
   closed(): void;
 }
@@ -60,7 +60,7 @@ export class Monitor {
   }
 
   emit(event: QmpEvent): void {
-    this.#served?.heard(event);
+    this.#served?.deliverEvent(event);
   }
 
   forgetClients(): void {

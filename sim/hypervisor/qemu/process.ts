@@ -27,7 +27,7 @@ export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly qemu: SimQemu;
   readonly storage: ProcessStorage;
-  hasHeardAll = false;
+  hasDeliveredAllEvents = false;
   readonly #guests: HostGuests;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
@@ -121,8 +121,8 @@ export class SimQemuProcess implements QemuProcess {
     return runRecordsOf(this.qemu).pauseCause();
   }
 
-  notePauseCause(cause: PauseCause): void {
-    runRecordsOf(this.qemu).notePauseCause(cause);
+  recordPauseCause(cause: PauseCause): void {
+    runRecordsOf(this.qemu).recordPauseCause(cause);
   }
 
   #connect(): QmpConnection {
@@ -132,7 +132,7 @@ export class SimQemuProcess implements QemuProcess {
       },
       onLost: (wasOpen) => {
         this.#connection = null;
-        this.hasHeardAll ||= wasOpen;
+        this.hasDeliveredAllEvents ||= wasOpen;
         if (wasOpen) this.#guests.later(EXIT_SEEN_US, () => this.exitError());
       },
     });

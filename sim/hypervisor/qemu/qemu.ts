@@ -59,7 +59,7 @@ export class SimQemu extends GuestProcess {
   onDeath: () => void = () => {};
   readonly #commands: Commands = commandsOf(this);
   /** The run state while the VM does not run. */
-  #pausedAs: RunState;
+  #pausedRunState: RunState;
   #isShuttingDown = false;
   readonly #untilThawed: (() => void)[] = [];
 
@@ -67,15 +67,15 @@ export class SimQemu extends GuestProcess {
     super(options);
     this.sockets = sockets;
     this.isIncoming = options.isIncoming ?? false;
-    this.#pausedAs = this.isIncoming ? 'inmigrate' : 'prelaunch';
+    this.#pausedRunState = this.isIncoming ? 'inmigrate' : 'prelaunch';
   }
 
   get runState(): RunState {
-    return this.runs ? 'running' : this.#pausedAs;
+    return this.runs ? 'running' : this.#pausedRunState;
   }
 
-  get owesDevices(): boolean {
-    return this.sending?.owesDevices ?? false;
+  get hasUnsentDeviceState(): boolean {
+    return this.sending?.hasUnsentDeviceState ?? false;
   }
 
   /** Runs a command at once, as an operator's own monitor would. The process must be alive and not frozen. */
@@ -100,7 +100,7 @@ export class SimQemu extends GuestProcess {
     if (state === 'finish-migrate' && this.runState === 'restore-vm')
       return this.exit("invalid runstate transition: 'restore-vm' -> 'finish-migrate'");
     const runs = state === 'running';
-    if (!runs) this.#pausedAs = state;
+    if (!runs) this.#pausedRunState = state;
     if (runs === this.runs) return;
     this.setRunning(runs);
     this.emit(runs ? 'RESUME' : 'STOP');

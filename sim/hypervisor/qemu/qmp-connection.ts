@@ -71,7 +71,7 @@ export class QmpConnection implements MonitorClient {
     });
   }
 
-  heard(event: QmpEvent): void {
+  deliverEvent(event: QmpEvent): void {
     this.#toAgent(() => this.#listener.onEvent(event));
   }
 

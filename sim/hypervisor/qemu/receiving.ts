@@ -26,7 +26,7 @@ export class Receiving {
   }
 
   listen(): void {
-    this.#become('setup');
+    this.#setStatus('setup');
     this.#qemu.sockets.listen(this.#path, 'guest', (end) => this.#accept(end));
   }
 
@@ -61,7 +61,7 @@ export class Receiving {
   }
 
   #load(channel: Channel): void {
-    if (this.status === 'setup') this.#become('active');
+    if (this.status === 'setup') this.#setStatus('active');
     while (this.#isLoading) {
       const next = channel.readRecord();
       if (next === null) break;
@@ -80,7 +80,7 @@ export class Receiving {
       case RECORD.zeroPage:
       case RECORD.page:
         if (value >= qemu.memory.pageCount) return this.#fail('Invalid argument');
-        return qemu.landPage(value, type === RECORD.page ? body : null);
+        return qemu.writeReceivedPage(value, type === RECORD.page ? body : null);
       case RECORD.endOfPass:
         return;
       case RECORD.devices:
@@ -90,7 +90,7 @@ export class Receiving {
         qemu.missingPages.add(value);
         return;
       case RECORD.postcopyRun:
-        this.#become('postcopy-active');
+        this.#setStatus('postcopy-active');
         this.#takeOver('running');
         return this.#watchGuest();
       case RECORD.postcopyEnd:
@@ -133,7 +133,7 @@ export class Receiving {
   }
 
   #complete(): void {
-    this.#become('completed');
+    this.#setStatus('completed');
     this.#answer(MESSAGE.shut, 0);
     this.close();
   }
@@ -141,10 +141,10 @@ export class Receiving {
   #fail(why: string): void {
     if (this.status === 'postcopy-active') {
       this.close();
-      return this.#become('postcopy-paused');
+      return this.#setStatus('postcopy-paused');
     }
     this.#error = `load of migration failed: ${why}`;
-    this.#become('failed');
+    this.#setStatus('failed');
     this.#answer(MESSAGE.shut, 1);
     this.close();
     if (this.#exitsOnError) this.#qemu.exit(`qemu-system-x86_64: ${this.#error}`);
@@ -155,7 +155,7 @@ export class Receiving {
       this.#channel?.write(message(type, value));
   }
 
-  #become(status: MigrationStatus): void {
+  #setStatus(status: MigrationStatus): void {
     this.status = status;
     this.#qemu.migrationChanged(status);
   }

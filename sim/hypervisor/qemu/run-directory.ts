@@ -27,7 +27,7 @@ export function recordQemu(qemu: GuestProcess, cause: 'own' | 'stopped'): void {
       args: [],
       sharedDisks: [],
     });
-    run.notePauseCause(cause);
+    run.recordPauseCause(cause);
   } catch (error) {
     qemu.kill();
     throw error;

@@ -50,7 +50,7 @@ export class Sending {
    * True until the device state is sent. Until then the destination cannot finish without this
    * process.
    */
-  get owesDevices(): boolean {
+  get hasUnsentDeviceState(): boolean {
     return !isOver(this.status) && !isPostcopy(this.status) && this.#stage !== 'written';
   }
 
@@ -59,7 +59,7 @@ export class Sending {
    * event.
    */
   start(path: string): void {
-    this.#become('setup');
+    this.#setStatus('setup');
     this.#qemu.after(STEP_US / 10, () => {
       if (this.status === 'setup') this.#connect(path);
     });
@@ -81,11 +81,11 @@ export class Sending {
     // `cancelling`.
     const isRace = this.#usesSocket && this.#hasReturnPath && this.#random.below(5) === 0;
     if (isRace) return this.#fail('Channel error: Input/output error');
-    this.#become('cancelling');
+    this.#setStatus('cancelling');
     this.close();
     this.#qemu.after(STEP_US, () => {
       this.#restoreRunState();
-      this.#become('cancelled');
+      this.#setStatus('cancelled');
     });
   }
 
@@ -115,7 +115,7 @@ export class Sending {
       (qemu.settings.has('postcopy-ram') ? FEATURE.postcopy : 0);
     channel.write(record(RECORD.header, features));
     this.#link.ram.sync();
-    this.#become('active');
+    this.#setStatus('active');
     this.#stepAfter(STEP_US / 10);
   }
 
@@ -196,14 +196,14 @@ export class Sending {
     this.#stage = 'switching';
     this.#formerState = this.#qemu.runState;
     this.#qemu.enter('finish-migrate');
-    if (settings.has('pause-before-switchover')) this.#become('pre-switchover');
+    if (settings.has('pause-before-switchover')) this.#setStatus('pre-switchover');
     else this.#leaveDisks();
   }
 
   #leaveDisks(): void {
     if (this.#link === null) return;
     const { channel, ram } = this.#link;
-    this.#become('device');
+    this.#setStatus('device');
     unlockDisks(this.#qemu);
     this.#stage = 'lastPass';
     ram.sync();
@@ -212,7 +212,7 @@ export class Sending {
       ram.sendPage(0);
       for (const page of ram.left) channel.write(record(RECORD.discard, page));
       channel.write(record(RECORD.postcopyRun));
-      this.#become('postcopy-active');
+      this.#setStatus('postcopy-active');
     }
     this.#socketChanged();
   }
@@ -235,15 +235,15 @@ export class Sending {
 
   #complete(): void {
     this.close();
-    this.#become('completed');
+    this.#setStatus('completed');
     this.#finishLater(() => this.#qemu.enter('postmigrate'));
   }
 
   #fail(why: string): void {
     this.close();
-    if (isPostcopy(this.status)) return this.#become('postcopy-paused');
+    if (isPostcopy(this.status)) return this.#setStatus('postcopy-paused');
     this.#error = why;
-    this.#become('failed');
+    this.#setStatus('failed');
     this.#finishLater(() => this.#restoreRunState());
   }
 
@@ -267,7 +267,7 @@ export class Sending {
     qemu.enter(this.#formerState);
   }
 
-  #become(status: MigrationStatus): void {
+  #setStatus(status: MigrationStatus): void {
     this.status = status;
     this.#qemu.migrationChanged(status);
   }

@@ -82,8 +82,8 @@ function inspectorOf(
   return {
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
-    describeLaunch: (wishes, done) =>
-      runSteps(clock, describeDrives(guests, process, launch, wishes), done),
+    describeLaunch: (options, done) =>
+      runSteps(clock, describeDrives(guests, process, launch, options), done),
     checkSource: (_options, _isZeroCopy, done) =>
       ask(done, (answer) => refuseOtherMigration(name, migrationInfo(answer))),
     checkUnchanged: (described, done) =>

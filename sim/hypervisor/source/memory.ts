@@ -8,14 +8,14 @@ import type { RamDigests, TrackedRam } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
-import { type HostGuests, living } from '../host-guests.ts';
+import { type HostGuests, requireAlive } from '../host-guests.ts';
 import { type SimMemory, SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { trackWritesInSlices } from '../write-tracker.ts';
 
-const CARRIED_US = [10, 5_000] as const;
+const TRANSFER_DELAY_US = [10, 5_000] as const;
 
 export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): SourceMemory {
   const { qemu } = process;
@@ -24,7 +24,7 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
     trackRam: (done) => guests.answer(done, () => attempt(() => track(guests, process))),
     openDigests: (key, done) =>
       guests.answer(done, () =>
-        succeeded({ ...simRamDigests(guests, () => living(qemu), key), uncompared: null }),
+        succeeded({ ...simRamDigests(guests, () => requireAlive(qemu), key), uncompared: null }),
       ),
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
     shareKeptDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
@@ -50,7 +50,7 @@ function track(guests: HostGuests, process: SimQemuProcess): TrackedRam {
   return {
     region: new SimRegion(ram, () => qemu.catchUp()),
     tracker: trackWritesInSlices(guests, qemu),
-    checkLeftOut: (done) =>
+    checkSharedRamExcluded: (done) =>
       process.execute('query-migrate', {}, (query) =>
         done(query.ok ? succeeded(undefined) : query),
       ),
@@ -67,7 +67,7 @@ export function pageCarrier(
   options: CarrierOptions,
 ): Carrier {
   const { world } = guests.host;
-  const later = (run: () => void): void => guests.later(CARRIED_US, run);
+  const later = (run: () => void): void => guests.later(TRANSFER_DELAY_US, run);
   const whole = passThrough(options, later);
   if (qemu !== null) qemu.onWritten = options.onWritten;
   world.sometimes("pages were sent outside QEMU's stream");

@@ -1,6 +1,6 @@
 /** What `group recover` and `restore` promise at a calm site. */
 import type { SimHost } from '../../world/host.ts';
-import { printed } from '../operator/hints.ts';
+import { errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
@@ -19,12 +19,12 @@ export function* restoreVm(op: Operator): Script {
   const at = op.hostOf(vm);
   if (at === undefined || domain || op.status(at)?.consensus?.engine !== 'raft') return;
   const backup = yield* op.run(at, { type: 'backup' });
-  if (!backup.ok) return world.violate('recovery', `no backup: ${printed(backup)}`);
+  if (!backup.ok) return world.violate('recovery', `no backup: ${errorTextOf(backup)}`);
   if (!(yield* op.run(at, { type: 'stop', vm, force: true })).ok) return;
   yield* op.run(at, { type: 'define', vm, spec: null });
   const restored = yield* op.run(at, { type: 'restore', text: backup.value.text });
   if (!restored.ok || restored.value.restored.join() !== vm) {
-    return world.violate('recovery', `${vm} was not restored: ${printed(restored)}`);
+    return world.violate('recovery', `${vm} was not restored: ${errorTextOf(restored)}`);
   }
   yield* confirm(op, at, vm);
 }

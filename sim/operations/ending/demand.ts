@@ -21,9 +21,9 @@ export function* demand(op: Operator, checker: string, seconds: number, attempt:
 }
 
 /** An attempt that only checks a condition. */
-export function holds(op: Operator, look: () => string | null): Attempt {
+export function holds(op: Operator, check: () => string | null): Attempt {
   return function* () {
     yield* op.sleep(0);
-    return look();
+    return check();
   };
 }

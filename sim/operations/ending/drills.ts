@@ -5,7 +5,7 @@
 import type { GroupChange } from '../../../src/api.ts';
 import { faultyMax, MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import type { SimHost } from '../../world/host.ts';
-import { commits, printed } from '../operator/hints.ts';
+import { canCommit, errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';
@@ -20,7 +20,7 @@ type Drill = (op: Operator, vm: CatalogVm, host: SimHost) => Script;
 
 const DRILLS: readonly Drill[] = [
   restart,
-  move,
+  migrateVm,
   evacuate,
   loseHost,
   loseHost,
@@ -35,7 +35,7 @@ export function* drill(op: Operator): Script {
   const vm = op.pick(op.site.vms) as CatalogVm;
   const host = op.hostOf(vm.name);
   if (host !== undefined) yield* (op.pick(DRILLS) as Drill)(op, vm, host);
-  for (const machine of op.site.machines) machine.hurry();
+  for (const machine of op.site.machines) machine.endOutageEarly();
 }
 
 function* restart(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
@@ -44,14 +44,16 @@ function* restart(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script 
     vm,
     force: op.chance(50),
   });
-  if (!stopped.ok) op.site.world.violate('drill', `${vm} does not stop: ${printed(stopped)}`);
+  if (!stopped.ok) op.site.world.violate('drill', `${vm} does not stop: ${errorTextOf(stopped)}`);
   yield* demand(op, 'drill', RETRY_SECONDS, () => bringUp(op, vm));
 }
 
-function* move(op: Operator, vm: CatalogVm): Script {
+function* migrateVm(op: Operator, vm: CatalogVm): Script {
   yield* demand(op, 'drill', RETRY_SECONDS, function* () {
-    const moved = yield* migrate(op, vm);
-    return moved === null || moved.ok ? null : `${vm.name} does not migrate: ${printed(moved)}`;
+    const migrationResult = yield* migrate(op, vm);
+    return migrationResult === null || migrationResult.ok
+      ? null
+      : `${vm.name} does not migrate: ${errorTextOf(migrationResult)}`;
   });
 }
 
@@ -89,7 +91,7 @@ function* loseVoters(op: Operator, _: CatalogVm, host: SimHost): Script {
   for (const voter of others.slice(0, tolerated(op, host)))
     op.site.machine(voter).stopAgent(OFF_US);
   yield* demand(op, 'quorum-commits', 40, function* () {
-    return (yield* commits(op, host)) ? null : `a quorum of ${voters.join(', ')} commits nothing`;
+    return (yield* canCommit(op, host)) ? null : `a quorum of ${voters.join(', ')} commits nothing`;
   });
 }
 
@@ -105,7 +107,7 @@ function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
   }
   yield* demand(op, 'drill', 40, function* () {
     const changed = yield* changeGroup(op, at, change);
-    return changed.ok ? null : `group ${change.type} fails: ${printed(changed)}`;
+    return changed.ok ? null : `group ${change.type} fails: ${errorTextOf(changed)}`;
   });
 }
 

@@ -39,10 +39,10 @@ export function* rebootDrill(op: Operator): Script {
     if (copies.of('web').length > 0) world.violate('autostart', 'web started after its stop');
     return;
   }
-  const look = (): string | null => {
+  const check = (): string | null => {
     const again = op.agents.some((each) => (op.listed(each, 'web')?.epoch ?? 0) > epoch);
     return again ? null : `web does not run in a new epoch after the reboot of ${host.name}`;
   };
-  yield* demand(op, 'autostart', 60, holds(op, look));
+  yield* demand(op, 'autostart', 60, holds(op, check));
   world.sometimes('autostart followed a reboot', true);
 }

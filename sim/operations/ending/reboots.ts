@@ -14,7 +14,7 @@ export function* shutdownDrill(op: Operator): Script {
   const { world, copies, features, vms } = op.site;
   // A QEMU's stall may outlast the faults, and such a QEMU cannot hear its power button.
   while (
-    copies.living.some(({ process }) => process instanceof SimQemu && process.monitor.isSilent)
+    copies.liveCopies.some(({ process }) => process instanceof SimQemu && process.monitor.isSilent)
   )
     yield* op.sleep(1);
   const vm = op.pick(vms) as CatalogVm;
@@ -24,11 +24,11 @@ export function* shutdownDrill(op: Operator): Script {
   if (guest?.kind === 'qemu' && op.chance(30)) return yield* shutDownWithoutAgent(op, host, 0);
   const hasTarget = op.agents.some((other) => other !== host && mayRunOn(vm, other));
   const canFailOver = hasTarget && !op.hasLocalDisk(vm.name) && tolerated(op, host) > 0;
-  const isDeaf = guest instanceof SimQemu && op.chance(25);
-  if (isDeaf) guest.ignoresPowerButton = true;
+  const ignoresPowerButton = guest instanceof SimQemu && op.chance(25);
+  if (ignoresPowerButton) guest.ignoresPowerButton = true;
   const isPowerOff = op.chance(30);
   const end = yield* shutDownHost(op, host, isPowerOff, 200 * SECOND_US);
-  const killed = end?.killed.filter((name) => !isDeaf || name !== vm.name);
+  const killed = end?.killed.filter((name) => !ignoresPowerButton || name !== vm.name);
   if (end?.remaining.length !== 0 || killed?.length !== 0) {
     world.violate('shutdowns', `the VMs of ${host.name} did not shut down: ${JSON.stringify(end)}`);
   }
@@ -42,7 +42,7 @@ export function* shutdownDrill(op: Operator): Script {
     yield* demand(op, 'shutdowns', 60, runsAgain);
     world.sometimes('a VM failed over after its host had shut down');
   }
-  op.site.machine(host).hurry();
+  op.site.machine(host).endOutageEarly();
   const hasAutostart = features.has('maintenance') && vm.name === 'web';
   if (hasAutostart || (features.has('fencing') && canFailOver))
     yield* demand(op, 'autostart', 60, runsAgain);

@@ -11,7 +11,7 @@ import { demand, holds } from './demand.ts';
 export function* awaitRestarts(op: Operator): Script {
   const promised = (): string | null => {
     const off = op.site.vms.find(({ name }) =>
-      shownFor(op, name).some((why) => why?.endsWith('a restart follows')),
+      reportedWaitReasons(op, name).some((why) => why?.endsWith('a restart follows')),
     );
     return off === undefined ? null : `nobody tries to restart ${off.name}`;
   };
@@ -29,7 +29,7 @@ export function* endDrill(op: Operator): Script {
     copy.isKilledFromOutside = true;
     process.shutDown();
     yield* op.sleep(4);
-    if (copies.of(vm).length > 0 || shownFor(op, vm).some(Boolean))
+    if (copies.of(vm).length > 0 || reportedWaitReasons(op, vm).some(Boolean))
       world.violate('restarts', `the shutdown of ${vm} was taken for a crash`);
     return;
   }
@@ -39,22 +39,25 @@ export function* endDrill(op: Operator): Script {
   copies.kill(copy);
   yield* op.sleep(3);
   const problem = (): string | null => {
-    const shown = shownFor(op, vm);
+    const waitReasons = reportedWaitReasons(op, vm);
     const runs = op.hostOf(vm) !== undefined;
     if (!isCovered)
-      return !runs && shown.every(Boolean) ? null : `${vm} has crashed, and is not shown as off`;
+      return !runs && waitReasons.every(Boolean)
+        ? null
+        : `${vm} has crashed, and is not shown as off`;
     const mayLoop =
-      copies.killsOf(vm) >= CRASHES_MAX && shown.every((why) => why?.includes('keeps crashing'));
-    return runs || mayLoop ? null : `${vm} stays off after a crash: ${shown[0]}`;
+      copies.killsOf(vm) >= CRASHES_MAX &&
+      waitReasons.every((why) => why?.includes('keeps crashing'));
+    return runs || mayLoop ? null : `${vm} stays off after a crash: ${waitReasons[0]}`;
   };
   yield* demand(op, 'restarts', 60, holds(op, problem));
   failingBoots.clear();
 }
 
 /** What the status of each host says that the VM waits for. */
-function shownFor(op: Operator, vm: string): readonly (string | undefined)[] {
+function reportedWaitReasons(op: Operator, vm: string): readonly (string | undefined)[] {
   return op.agents
     .flatMap((host) => op.site.agents.node(host) ?? [])
-    .map(({ vms, view }) => waitingVms(vms.known, view.restartObstacles))
+    .map(({ vms, view }) => waitingVms(vms.knowledge, view.restartObstacles))
     .map((waiting) => waiting.find((each) => each.vm === vm)?.waitsFor);
 }

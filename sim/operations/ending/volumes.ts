@@ -16,8 +16,8 @@ export function* useStaleClone(op: Operator, { name: vm }: CatalogVm, host: SimH
   if (to === undefined || image === undefined) return;
   storageOf(to).attached.set(image.path, image.clone());
   yield* op.sleep(1);
-  const moved = yield* op.run(host, { type: 'migrate', vm, options: { to: to.name } });
-  op.site.world.sometimes('a migration onto a clone was refused', !moved.ok);
+  const migrationResult = yield* op.run(host, { type: 'migrate', vm, options: { to: to.name } });
+  op.site.world.sometimes('a migration onto a clone was refused', !migrationResult.ok);
   // A start has only the identity in the log to go by.
   if (image.kind !== 'nameless' && !isPbft(op, host)) yield* startOnClone(op, vm, host, to);
   storageOf(to).attached.clear();
@@ -45,8 +45,8 @@ export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: Si
   image.kind = op.chance(50) ? 'lun' : 'nameless';
   storageOf(to).attached.set(vda, image);
   const options = { to: to.name, diskChoices: { vda }, overwriteDisks: true };
-  const moved = yield* op.run(host, { type: 'migrate', vm, options });
-  op.site.world.sometimes('a copy onto its source was refused', !moved.ok);
+  const migrationResult = yield* op.run(host, { type: 'migrate', vm, options });
+  op.site.world.sometimes('a copy onto its source was refused', !migrationResult.ok);
   storageOf(to).attached.clear();
   image.kind = 'file';
 }
@@ -57,20 +57,21 @@ export function* abortAfterMarks(op: Operator, { name: vm }: CatalogVm, host: Si
   const to = op.pick(op.agents.filter((other) => other !== host));
   const source = agents.log.vm(vm).runner;
   const file = source?.block.images[0]?.path;
-  const isMarked = (): boolean => imageRecordsOf(host).about([file ?? ''])[0]?.state === 'left';
+  const isMarked = (): boolean =>
+    imageRecordsOf(host).recordsOfFiles([file ?? ''])[0]?.state === 'left';
   if (to === undefined || source === null || isMarked()) return;
   let isMigrating = true;
   op.begin(host, { type: 'migrate', vm, options: { to: to.name, disks: 'copy' } }, () => {
     isMigrating = false;
   });
-  for (let looks = 0; looks < 2_000 && isMigrating && !isMarked(); looks += 1)
+  for (let polls = 0; polls < 2_000 && isMigrating && !isMarked(); polls += 1)
     yield* op.sleep(source.isExecuting ? 0.002 : 0.0002);
   op.site.machine(to).stopAgent(op.drawUs(0, 1));
   for (const copy of copies.on(to)) if (copy.process.vm === vm) copies.kill(copy);
   const wasMarked = isMarked();
   yield* op.sleep(5);
   world.sometimes('a migration was aborted after its marks', wasMarked && source.isExecuting);
-  const look = (): string | null =>
+  const check = (): string | null =>
     source.isExecuting && isMarked() ? `${vm} runs on ${file}, which is marked stale` : null;
-  yield* demand(op, 'host/marks-images', 10, holds(op, look));
+  yield* demand(op, 'host/marks-images', 10, holds(op, check));
 }

@@ -8,7 +8,7 @@ import type { Custody } from '../../checkers/operations/custody.ts';
 import { libvirtLeftover } from '../../checkers/operations/domains.ts';
 import type { Unanswered } from '../../checkers/operations/unanswered.ts';
 import type { SimHost } from '../../world/host.ts';
-import { commits } from '../operator/hints.ts';
+import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { endBrokenPostcopies, resume } from '../tasks/monitor.ts';
@@ -20,8 +20,8 @@ import { recoverNeedlessly, restoreVm } from './backups.ts';
 import { demand, holds } from './demand.ts';
 import { drill } from './drills.ts';
 import { epilogue } from './epilogue/epilogue.ts';
+import { runRandomIncident } from './incidents.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
-import { mishap } from './mishaps.ts';
 import { shutdownDrill } from './reboots.ts';
 import { awaitRestarts, endDrill } from './restarts.ts';
 
@@ -48,7 +48,7 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
   yield* demand(op, 'custody', 90, function* () {
     endBrokenPostcopies(op);
     yield* op.sleep(0);
-    return custody.unattended();
+    return custody.findUnresolvedMismatch();
   });
   yield* awaitRestarts(op);
   yield* demand(op, 'way-out', 90, () => startAll(op, custody));
@@ -83,15 +83,15 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   }
   if (site.features.has('maintenance')) yield* rebootDrill(op);
-  else yield* mishap(op);
-  for (const machine of site.machines) machine.hurry();
+  else yield* runRandomIncident(op);
+  for (const machine of site.machines) machine.endOutageEarly();
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   yield* drill(op);
   yield* demand(
     op,
     'custody',
     30,
-    holds(op, () => custody.unattended()),
+    holds(op, () => custody.findUnresolvedMismatch()),
   );
   if (site.features.has('backups')) {
     yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
@@ -116,13 +116,14 @@ function* repairCluster(op: Operator): Script<string | null> {
   const led = op.agents.filter(isLed);
   // Reinstalled hosts may have replaced all the others.
   const at = op.pick(led.filter((host) => !machines[host.index]?.hasLostRecords)) ?? op.pick(led);
-  if (at === undefined || !(yield* commits(op, at))) return `nothing is committed: ${problems(op)}`;
+  if (at === undefined || !(yield* canCommit(op, at)))
+    return `nothing is committed: ${problems(op)}`;
   for (const host of world.hosts) {
     const obstacle = needsRepair(op, at, host) ? yield* repair(op, at, host) : null;
     if (obstacle !== null) return `${host.name} cannot be repaired: ${obstacle}`;
   }
   for (const host of world.hosts) {
-    if (!(yield* commits(op, host)))
+    if (!(yield* canCommit(op, host)))
       return `nothing is committed for ${host.name}: ${problems(op)}`;
   }
   return null;
@@ -136,7 +137,7 @@ function* startAll(op: Operator, custody: Custody): Script<string | null> {
     const obstacle = yield* bringUp(op, name);
     if (obstacle !== null) return `${name} does not start: ${obstacle}`;
   }
-  copies.killForgotten(copies.living);
+  copies.killForgotten(copies.liveCopies);
   return vms.map(({ name }) => custody.unsettled(name)).find((problem) => problem !== null) ?? null;
 }
 
@@ -157,8 +158,8 @@ function hasLostQuorum(op: Operator): boolean {
 }
 
 function problems(op: Operator): string {
-  const said = op.site.machines.map(({ host, exit }) => {
+  const hostProblems = op.site.machines.map(({ host, exit }) => {
     return `${host.name}: ${op.status(host)?.problem ?? exit?.message ?? 'no problem'}`;
   });
-  return said.join('; ');
+  return hostProblems.join('; ');
 }

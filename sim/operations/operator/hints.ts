@@ -6,13 +6,17 @@ import type { Operator } from './operator.ts';
 import type { Script } from './script.ts';
 
 /** The message and the hint. Empty after a success. */
-export function printed(outcome: Outcome<unknown>): string {
+export function errorTextOf(outcome: Outcome<unknown>): string {
   return outcome.ok ? '' : `${outcome.error.message}. ${outcome.error.hint ?? ''}`;
 }
 
 /** The host whose name follows `text` in the error. */
-export function hostAfter(op: Operator, text: string, outcome: Outcome<unknown>): SimHost | null {
-  const name = new RegExp(`${text} "?(host-\\d+)`).exec(printed(outcome))?.[1];
+export function hostNamedInError(
+  op: Operator,
+  text: string,
+  outcome: Outcome<unknown>,
+): SimHost | null {
+  const name = new RegExp(`${text} "?(host-\\d+)`).exec(errorTextOf(outcome))?.[1];
   return name === undefined ? null : op.site.world.hostNamed(name);
 }
 
@@ -47,7 +51,7 @@ export function* withConsent<C extends Command>(
  * Tests whether `host` can commit, by undefining a VM that does not exist: an agent reports an
  * unknown VM only after asking the log.
  */
-export function* commits(op: Operator, host: SimHost): Script<boolean> {
+export function* canCommit(op: Operator, host: SimHost): Script<boolean> {
   const outcome = yield* op.run(host, { type: 'define', vm: 'nothing', spec: null });
   return !outcome.ok && outcome.error.code === 'ERR_DWCP_GUEST_UNKNOWN';
 }

@@ -11,7 +11,7 @@ import { type Call, type Command, type ResultOf, send } from './commands.ts';
 import { type Script, wait } from './script.ts';
 
 const TYPING_US = 300;
-const LOOK_FOR_AGENT_US = 200_000;
+const AGENT_POLL_US = 200_000;
 
 export class Operator {
   readonly site: Site;
@@ -109,15 +109,14 @@ export class Operator {
       isAnswered = true;
       const printed = outcome.ok ? 'done' : outcome.error.message;
       world.schedule(world.nowUs, 'answer', host.name, `${command.type}: ${printed}`, () => {});
-      journal.note('answered', host, { call, outcome });
+      journal.record('answered', host, { call, outcome });
       done(outcome as Outcome<ResultOf<C['type']>>);
     };
     const watch = (): void => {
       if (host.incarnation !== incarnation) answer(failed(noAgent(host)));
-      if (!isAnswered)
-        world.schedule(world.nowUs + LOOK_FOR_AGENT_US, 'wait', 'operator', null, watch);
+      if (!isAnswered) world.schedule(world.nowUs + AGENT_POLL_US, 'wait', 'operator', null, watch);
     };
-    journal.note('asked', host, { call });
+    journal.record('asked', host, { call });
     host.after(TYPING_US, 'command', () => send(node, command, answer), command);
     watch();
   }

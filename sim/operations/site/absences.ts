@@ -19,8 +19,8 @@ export class Absences {
     this.#site = site;
     const { journal } = site;
     journal.on('answered', (_, { call, outcome }) => outcome.ok && this.#recent?.push(call));
-    journal.on('agentStarted', (host) => this.#look(host));
-    journal.on('proposed', (host) => this.#look(host));
+    journal.on('agentStarted', (host) => this.#poll(host));
+    journal.on('proposed', (host) => this.#poll(host));
   }
 
   /** From the first sign of a disaster until its last host has rejoined. */
@@ -49,10 +49,10 @@ export class Absences {
   release(host: SimHost): void {
     this.#unlocks.get(host)?.();
     this.#unlocks.delete(host);
-    this.#site.machine(host).hurry();
+    this.#site.machine(host).endOutageEarly();
   }
 
-  #look(at: SimHost): void {
+  #poll(at: SimHost): void {
     const { agents, world, journal } = this.#site;
     const log = this.#recent === null ? undefined : agents.node(at)?.log.machine;
     if (log === undefined || recoveryOf(log).formerIdentities.length <= this.recoveries) return;
@@ -67,6 +67,6 @@ export class Absences {
       });
     }
     for (const call of this.#recent ?? [])
-      if (this.#unlocks.has(call.host)) journal.note('maybeLost', call.host, { call });
+      if (this.#unlocks.has(call.host)) journal.record('maybeLost', call.host, { call });
   }
 }

@@ -14,7 +14,7 @@ export interface Copy {
 }
 
 export class Copies {
-  living: readonly Copy[] = [];
+  liveCopies: readonly Copy[] = [];
   readonly #agents: SimAgents;
   readonly #journal: Journal;
   readonly #kills = new Map<string, number>();
@@ -26,11 +26,11 @@ export class Copies {
   }
 
   /** Notes the processes that have started or ended since the last call. Runs after every event. */
-  look(): void {
-    this.#noteStarts();
-    if (this.living.every(isAlive)) return;
-    const ended = this.living.filter((copy) => !isAlive(copy));
-    this.living = this.living.filter(isAlive);
+  poll(): void {
+    this.#recordStarts();
+    if (this.liveCopies.every(isAlive)) return;
+    const ended = this.liveCopies.filter((copy) => !isAlive(copy));
+    this.liveCopies = this.liveCopies.filter(isAlive);
     for (const copy of ended) {
       // The QEMU model's fault injection sets `lostBecause` when it kills a process.
       const history = this.#agents.log.vm(copy.process.vm);
@@ -38,7 +38,7 @@ export class Copies {
       history.lostBecause = null;
       if (copy.isKilledFromOutside)
         this.#kills.set(copy.process.vm, this.killsOf(copy.process.vm) + 1);
-      this.#journal.note('copyEnded', copy.process.simHost, { copy });
+      this.#journal.record('copyEnded', copy.process.simHost, { copy });
     }
   }
 
@@ -48,11 +48,11 @@ export class Copies {
   }
 
   of(vm: string): readonly Copy[] {
-    return this.living.filter(({ process }) => process.vm === vm && process.isAlive);
+    return this.liveCopies.filter(({ process }) => process.vm === vm && process.isAlive);
   }
 
   on(host: SimHost): readonly Copy[] {
-    return this.living.filter(({ process }) => process.simHost === host && process.isAlive);
+    return this.liveCopies.filter(({ process }) => process.simHost === host && process.isAlive);
   }
 
   /** Whether `dwcp vm list` on the copy's host shows the VM with this process's pid. */
@@ -77,17 +77,17 @@ export class Copies {
     for (const copy of copies) if (copy.isForgotten && !this.isListed(copy)) this.kill(copy);
   }
 
-  #noteStarts(): void {
+  #recordStarts(): void {
     const { world } = this.#agents;
     const { nextInstance } = this.#agents.guests(world.hostAt(0)).world;
     const firstNew = this.#nextInstance;
     if (nextInstance === firstNew) return;
     this.#nextInstance = nextInstance;
-    for (const process of world.hosts.flatMap((host) => this.#agents.guests(host).living)) {
+    for (const process of world.hosts.flatMap((host) => this.#agents.guests(host).liveProcesses)) {
       if (process.instance < firstNew) continue;
       const copy = { process, bornUs: world.nowUs, isKilledFromOutside: false, isForgotten: false };
-      this.living = [...this.living, copy];
-      this.#journal.note('copyStarted', process.simHost, { copy });
+      this.liveCopies = [...this.liveCopies, copy];
+      this.#journal.record('copyStarted', process.simHost, { copy });
     }
   }
 }

@@ -41,5 +41,5 @@ export function replaceDirectory(site: Site, host: SimHost, backup: Backup | nul
     site.agents.guests(host).processes.clear();
     records.removeBelow(dataDirOf(host));
   }
-  site.journal.note('directoryReplaced', host, { by: backup === null ? 'nothing' : 'backup' });
+  site.journal.record('directoryReplaced', host, { by: backup === null ? 'nothing' : 'backup' });
 }

@@ -14,7 +14,7 @@ export const FENCING: Required<Fencing> = {
   shutdownMs: 25_000,
 };
 
-const MANNERS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'] as const;
+const DEVICE_BEHAVIORS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'] as const;
 /**
  * How long a fenced host stays off. Some devices cycle the power, and others leave it off until an
  * operator steps in.
@@ -29,21 +29,21 @@ export function runFencingCommand(
   done: Completion<void>,
 ): () => void {
   const random = host.random('fencing');
-  const usual = site.isCalm ? 'quick' : MANNERS[random.below(MANNERS.length)];
-  const manner = site.features.has('unreachableSwitch') && host.index === 1 ? 'failing' : usual;
+  const usual = site.isCalm ? 'quick' : DEVICE_BEHAVIORS[random.below(DEVICE_BEHAVIORS.length)];
+  const behavior = site.features.has('unreachableSwitch') && host.index === 1 ? 'failing' : usual;
   let isOver = false;
   const end = (isOff: boolean): void => {
     if (isOver) return;
     isOver = true;
     if (isOff) site.machine(target).powerOff(OFF_US[random.below(OFF_US.length)] ?? 0, true);
-    site.journal.note('fencing', host, { target, stage: isOff ? 'succeeded' : 'failed' });
+    site.journal.record('fencing', host, { target, stage: isOff ? 'succeeded' : 'failed' });
     const error = new DwcpError('ERR_DWCP_TIMEOUT', `the power switch of ${target.name} is silent`);
     done(isOff ? succeeded(undefined) : failed(error));
   };
-  site.journal.note('fencing', host, { target, stage: 'begun' });
+  site.journal.record('fencing', host, { target, stage: 'begun' });
   // Sometimes bring the target back during the command, which would seldom happen by chance.
-  if (!site.isCalm && random.below(3) === 0) site.machine(target).hurry();
-  const takesUs = manner === 'slow' ? random.between(500_000, 3_500_000) : 20_000;
-  if (manner !== 'hanging') host.after(takesUs, 'fencing', () => end(manner !== 'failing'));
+  if (!site.isCalm && random.below(3) === 0) site.machine(target).endOutageEarly();
+  const takesUs = behavior === 'slow' ? random.between(500_000, 3_500_000) : 20_000;
+  if (behavior !== 'hanging') host.after(takesUs, 'fencing', () => end(behavior !== 'failing'));
   return () => void host.after(100, 'fencing', () => end(false));
 }

@@ -22,7 +22,7 @@ export class SiteLibvirt {
         const vm = vms.find(({ name }) => name === idOf(xml).name);
         return vm !== undefined && site.beginBoot(host, vm.name, vm.spec);
       };
-      daemon.onCall = (call) => journal.note('libvirtCall', host, { call });
+      daemon.onCall = (call) => journal.record('libvirtCall', host, { call });
       daemon.epochOf = (vm) => agents.node(host)?.ownership.get(vm)?.epoch ?? 0;
       return machine;
     });
@@ -47,9 +47,9 @@ export class SiteLibvirt {
 
   killKeepers(host: SimHost): void {
     const { keepers } = this.on(host);
-    this.#site.world.sometimes('a keeper was killed', keepers.living.size > 0);
-    if (keepers.living.size > 0) this.#blameFault(host);
-    for (const client of keepers.living.values()) this.withoutKeeper.add(client);
+    this.#site.world.sometimes('a keeper was killed', keepers.clientsByPid.size > 0);
+    if (keepers.clientsByPid.size > 0) this.#blameFault(host);
+    for (const client of keepers.clientsByPid.values()) this.withoutKeeper.add(client);
     keepers.killAll();
   }
 

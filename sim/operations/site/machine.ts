@@ -124,7 +124,7 @@ export class Machine {
   }
 
   /** Cuts the current outage short. */
-  hurry(): void {
+  endOutageEarly(): void {
     this.#backAtUs = 0;
     this.#comeBackAfter(0);
   }

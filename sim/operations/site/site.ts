@@ -7,7 +7,7 @@ import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
 import { MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
-import { judgeNeeds } from '../../../src/protocols/vmm/admission.ts';
+import { checkUnmetNeeds } from '../../../src/protocols/vmm/admission.ts';
 import {
   type Completion,
   DwcpError,
@@ -20,7 +20,7 @@ import { bootGuest } from '../../agents/boot-guest.ts';
 import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
-import { BRIDGE, unmetOn } from '../../hypervisor/needs.ts';
+import { BRIDGE, findUnmetNeeds } from '../../hypervisor/needs.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { World } from '../../world/world.ts';
 import type { Feature } from '../features.ts';
@@ -95,7 +95,7 @@ export class Site {
       failsRecord: (host) => this.#failsRecord(host),
       allowsQemuFault: () => !this.isCalm && features.has('qemuFaults'),
       fillsEarly: world.random('early pages').below(3) === 0,
-      onRecord: (host, step) => this.journal.note('record', host, step),
+      onRecord: (host, step) => this.journal.record('record', host, step),
       onStarted: (host, node) => this.#started(host, node),
       onExit: (host, error) => this.#exited(host, error),
     });
@@ -103,7 +103,7 @@ export class Site {
     // destination process then waits until the agent restarts.
     this.journal.on('event', (host, { event }) => {
       if (event.type !== 'migration' || event.status.side !== 'destination') return;
-      if (event.status.error?.message.includes('ENOSPC')) this.agents.hurt.add(host);
+      if (event.status.error?.message.includes('ENOSPC')) this.agents.hostsWithDiskErrors.add(host);
     });
     this.journal.on('asked', (host, { call }) => {
       if (call.command.type === 'prepareShutdown')
@@ -130,28 +130,31 @@ export class Site {
   beginBoot(host: SimHost, vm: string, spec: VmSpec): boolean {
     if (this.failingBoots.delete(host) || this.machine(host).isIsolated) return false;
     if (this.world.buggify('a VM fails to boot') && !this.isCalm) return false;
-    this.journal.note('booting', host, { vm, spec });
+    this.journal.record('booting', host, { vm, spec });
     this.agents.log.vm(vm).isPausedByOperator = false;
     this.agents.log.restarts(vm);
     return true;
   }
 
   #started(host: SimHost, node: SpawnedNode): void {
-    node.view.events$.subscribe((event) => this.journal.note('event', host, { event }));
-    node.ownership.onChange((vm, now) => this.journal.note('entry', host, { vm, now }));
+    node.view.events$.subscribe((event) => this.journal.record('event', host, { event }));
+    node.ownership.onChange((vm, now) => this.journal.record('entry', host, { vm, now }));
     const propose = node.ownership.propose.bind(node.ownership);
     node.ownership.propose = (command, timeoutMs, done) => {
-      this.journal.note('proposed', host, { command });
+      this.journal.record('proposed', host, { command });
       propose(command, timeoutMs, (outcome) => {
-        this.journal.note('decided', host, { command });
+        this.journal.record('decided', host, { command });
         done(outcome);
       });
     };
-    this.journal.note('agentStarted', host, { node });
+    this.journal.record('agentStarted', host, { node });
   }
 
   #exited(host: SimHost, error: DwcpError): void {
-    this.journal.note('agentExited', host, { error, hadStarted: this.agents.node(host) !== null });
+    this.journal.record('agentExited', host, {
+      error,
+      hadStarted: this.agents.node(host) !== null,
+    });
     this.machine(host).exit = error;
     this.machine(host).stopAgent(SUPERVISOR_US);
   }
@@ -176,7 +179,7 @@ export class Site {
       admit: (_vm, _spec, _templates, done) => {
         const guests = this.agents.guests(host);
         guests.answer(done, () =>
-          outcomeOf(() => void judgeNeeds(unmetOn(guests, [BRIDGE]), 'start')),
+          outcomeOf(() => void checkUnmetNeeds(findUnmetNeeds(guests, [BRIDGE]), 'start')),
         );
       },
       open: (vm, spec, done, _templates, onProgress) =>

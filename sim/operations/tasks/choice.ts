@@ -25,7 +25,7 @@ import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
 import { damageRecord } from './records.ts';
 import { repairAnyHost } from './repair.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
-import { crash, patrol, redefine, restart, startTwice } from './vms.ts';
+import { crash, redefine, restart, startMissingVm, startTwice } from './vms.ts';
 
 export interface Task {
   /** Null: every seed has the task. */
@@ -37,7 +37,7 @@ export interface Task {
 }
 
 const TASKS: Readonly<Record<string, Task>> = {
-  patrol: { needs: null, weight: 6, run: patrol },
+  patrol: { needs: null, weight: 6, run: startMissingVm },
   repair: { needs: null, weight: 2, altersCluster: true, run: repairAnyHost },
   migrate: { needs: 'migrations', weight: 10, run: migrate },
   plan: { needs: 'plans', weight: 4, run: (op, { name }) => anyPlan(op, name) },
@@ -95,10 +95,10 @@ const TASKS: Readonly<Record<string, Task>> = {
 };
 
 export function drawTask(op: Operator): Task & { readonly name: string } {
-  const lots = Object.entries(TASKS).flatMap(([name, task]) => {
+  const weightedTasks = Object.entries(TASKS).flatMap(([name, task]) => {
     const isOn = task.needs === null || op.site.features.has(task.needs);
-    const isBarred = task.altersCluster && op.site.absences.isOpen;
-    return Array.from({ length: isOn && !isBarred ? task.weight : 0 }, () => ({ name, ...task }));
+    const isBlocked = task.altersCluster && op.site.absences.isOpen;
+    return Array.from({ length: isOn && !isBlocked ? task.weight : 0 }, () => ({ name, ...task }));
   });
-  return op.pick(lots) as (typeof lots)[number];
+  return op.pick(weightedTasks) as (typeof weightedTasks)[number];
 }

@@ -3,7 +3,7 @@ import type { GroupChange, GroupMember } from '../../../src/api.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import { whileFenced } from '../operator/fencing.ts';
-import { printed, withConsent } from '../operator/hints.ts';
+import { errorTextOf, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 
@@ -66,11 +66,11 @@ export function* leaveTogether(op: Operator): Script {
 /** Takes a host out. If the error asks for that, the host is fenced first. */
 export function* removeHost(op: Operator, at: SimHost, dead: SimHost): Script<Outcome<unknown>> {
   const removed = yield* changeGroup(op, at, { type: 'remove', host: dead.name });
-  if (!printed(removed).includes('--host-is-fenced')) return removed;
+  if (!errorTextOf(removed).includes('--host-is-fenced')) return removed;
   function* removeFenced(): Script<Outcome<unknown>> {
     const isConnected = (): boolean =>
       op.members(at).some(({ host, connected }) => host === dead.name && connected === true);
-    for (let looks = 0; looks < 20 && isConnected(); looks += 1) yield* op.sleep(1);
+    for (let polls = 0; polls < 20 && isConnected(); polls += 1) yield* op.sleep(1);
     return yield* changeGroup(op, at, { type: 'remove', host: dead.name, hostIsFenced: true });
   }
   return yield* whileFenced(op, dead, removeFenced());

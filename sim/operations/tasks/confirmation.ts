@@ -2,7 +2,7 @@
 import { DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { SimHost } from '../../world/host.ts';
 import { demand } from '../ending/demand.ts';
-import { printed } from '../operator/hints.ts';
+import { errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { nameCurrentDisk } from './disks.ts';
@@ -23,7 +23,10 @@ export function* confirm(op: Operator, at: SimHost, vm: string): Script {
   const { site } = op;
   const started = yield* op.run(at, { type: 'start', vm });
   if (started.ok) site.world.violate('recovery', `${vm} started before it was confirmed`);
-  site.world.sometimes('an unconfirmed VM was held back', printed(started).includes('vm confirm'));
+  site.world.sometimes(
+    'an unconfirmed VM was held back',
+    errorTextOf(started).includes('vm confirm'),
+  );
   while (!site.isCalm && !namesNewestDisk(op, at, vm)) yield* op.sleep(0.5);
   yield* demand(op, 'recovery', 60, function* () {
     if (!op.agents.includes(at)) return `${at.name} does not answer`;
@@ -34,7 +37,7 @@ export function* confirm(op: Operator, at: SimHost, vm: string): Script {
       if ((yield* nameCurrentDisk(op, vm)) === undefined)
         return `the newest disk of ${vm} cannot be named`;
     }
-    return printed(yield* op.run(at, { type: 'confirm', vm })) || null;
+    return errorTextOf(yield* op.run(at, { type: 'confirm', vm })) || null;
   });
 }
 

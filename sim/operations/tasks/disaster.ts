@@ -6,7 +6,7 @@
 import { claimHost } from '../../../src/protocols/recovery/claim-host.ts';
 import type { SimHost } from '../../world/host.ts';
 import { demand, holds } from '../ending/demand.ts';
-import { commits, hostAfter, printed } from '../operator/hints.ts';
+import { canCommit, errorTextOf, hostNamedInError } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
@@ -51,7 +51,7 @@ function* loseQuorum(op: Operator): Script<boolean> {
 function* settledVoters(op: Operator): Script<readonly string[]> {
   const { world, machines } = op.site;
   if (!isWhole(op) || machines.some(({ hasLostRecords }) => hasLostRecords)) return [];
-  for (const host of world.hosts) if (!(yield* commits(op, host))) return [];
+  for (const host of world.hosts) if (!(yield* canCommit(op, host))) return [];
   const voters = op.status(world.hostAt(0))?.voters ?? [];
   const agrees = (host: SimHost): boolean => {
     const [status, members] = [op.status(host), op.members(host)];
@@ -93,7 +93,7 @@ function* strike(op: Operator, lost: readonly SimHost[]): Script {
   const phase = op.pick(['precopy', 'committing', 'committing', 'committing', 'verifying']);
   const isDue = (): boolean =>
     source !== undefined && op.migrations(source).some((each) => each.phase === phase);
-  for (let looks = 0; looks < 1_000 && isMigrating && !isDue(); looks += 1) yield* op.sleep(0.002);
+  for (let polls = 0; polls < 1_000 && isMigrating && !isDue(); polls += 1) yield* op.sleep(0.002);
   yield* op.sleep(0, op.pick([0.005, 0.05]));
   // An operator keeps a host off until a claim ends, and a claim on a hung host would never end.
   const isFencing = site.machines.some(({ isLocked }) => isLocked);
@@ -127,12 +127,16 @@ function* recover(op: Operator): Script<boolean> {
       const hasFrozenCopy = outcome.value.vms.some(({ state }) => state === 'frozen');
       world.sometimes('a recovery left a frozen copy to the operator', hasFrozenCopy);
     }
-    if (printed(outcome).includes('has a quorum') && op.site.isCalm && (yield* commits(op, at)))
+    if (
+      errorTextOf(outcome).includes('has a quorum') &&
+      op.site.isCalm &&
+      (yield* canCommit(op, at))
+    )
       return null;
     // A command without an answer may have taken effect, so only a refusal sends the operator elsewhere.
-    if (printed(outcome).includes('no usable copy')) at = op.pick(survivors) as SimHost;
-    at = hostAfter(op, 'Run on', outcome) ?? at;
-    return printed(outcome);
+    if (errorTextOf(outcome).includes('no usable copy')) at = op.pick(survivors) as SimHost;
+    at = hostNamedInError(op, 'Run on', outcome) ?? at;
+    return errorTextOf(outcome);
   });
   world.sometimes('a cluster was recovered', absences.recoveries > before);
   return absences.recoveries > before;
@@ -177,7 +181,7 @@ function* rejoin(op: Operator, host: SimHost): Script {
     return copy === undefined ? null : `${host.name} keeps its old copy of ${copy.process.vm}`;
   };
   yield* demand(op, 'recovery', 60, holds(op, stale));
-  if (op.chance(30) && (yield* commits(op, host)))
+  if (op.chance(30) && (yield* canCommit(op, host)))
     site.world.violate('recovery', `${host.name} is back unasked`);
   if (op.chance(40)) {
     machine.powerOff(0, false);
@@ -192,7 +196,7 @@ function* rejoin(op: Operator, host: SimHost): Script {
 }
 
 function* commitsFor(op: Operator, host: SimHost): Script<string | null> {
-  if (yield* commits(op, host)) return null;
+  if (yield* canCommit(op, host)) return null;
   const problem = op.status(host)?.problem ?? op.site.machine(host).exit?.message;
   return `nothing is committed for ${host.name}: ${problem}`;
 }

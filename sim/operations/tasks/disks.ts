@@ -3,7 +3,7 @@ import type { Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimHost } from '../../world/host.ts';
-import { otherVoters, printed, withConsent } from '../operator/hints.ts';
+import { errorTextOf, otherVoters, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { withDisk } from '../site/catalog.ts';
@@ -13,7 +13,7 @@ import { withDisk } from '../site/catalog.ts';
  * a new definition.
  */
 export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknown>): boolean {
-  const text = printed(refusal);
+  const text = errorTextOf(refusal);
   if (/not enough under pbft|file names were never reported|is a snapshot on top of/.test(text))
     return true;
   // A domain's last host is unknown, or the log cannot tell whether the VM has run there.
@@ -34,7 +34,7 @@ export function clearStaleMark(
   refusal: Outcome<unknown>,
 ): SimHost | undefined {
   const [, file, record] =
-    /^(\S+) is out of date.* remove (\S+) to use/.exec(printed(refusal)) ?? [];
+    /^(\S+) is out of date.* remove (\S+) to use/.exec(errorTextOf(refusal)) ?? [];
   if (file === undefined || record === undefined || op.site.copies.of(vm).length > 0)
     return undefined;
   const host = op.agents.find((each) => storageOf(each).records.texts.has(record));
@@ -68,11 +68,11 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
     site.libvirt?.on(host).daemon.define(domainXml({ ...domain, disk: image.path }));
     const options = { name: vm, disksAreCurrent: true };
     const adopted = yield* op.run(host, { type: 'adoptDomain', options });
-    if (printed(adopted).includes('runs pbft')) {
+    if (errorTextOf(adopted).includes('runs pbft')) {
       const [at = host] = otherVoters(op, host);
       yield* withConsent(op, at, { type: 'group', change: { type: 'consensus', engine: 'raft' } });
     }
-    if (printed(adopted).includes('--already-off') && site.copies.of(vm).length === 0)
+    if (errorTextOf(adopted).includes('--already-off') && site.copies.of(vm).length === 0)
       yield* op.run(op.ownerOf(host, vm) ?? host, { type: 'alreadyOff', vm });
     return adopted.ok ? host : undefined;
   }

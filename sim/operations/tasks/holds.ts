@@ -9,7 +9,7 @@ import { failHost } from './outages.ts';
 import { runPlan } from './plans.ts';
 import { restart } from './vms.ts';
 
-const LOOKS_MAX = 30;
+const POLLS_MAX = 30;
 
 export function* holdMigration(op: Operator, vm: CatalogVm): Script {
   const from = op.hostOf(vm.name);
@@ -32,8 +32,10 @@ export function* holdMigration(op: Operator, vm: CatalogVm): Script {
     },
   );
   const isHolding = (): boolean =>
-    heldOn(op, from).some((each) => each.migrationId === migrationId && each.hold?.isHolding);
-  for (let looks = 0; looks < LOOKS_MAX && !isOver && !isHolding(); looks += 1)
+    heldMigrationsOn(op, from).some(
+      (each) => each.migrationId === migrationId && each.hold?.isHolding,
+    );
+  for (let polls = 0; polls < POLLS_MAX && !isOver && !isHolding(); polls += 1)
     yield* op.sleep(0.2);
   if (isOver || options.cutoverAt !== undefined) return;
   if (op.chance(30)) op.site.machine(op.chance(50) ? from : to).stopAgent(op.drawUs(0, 2));
@@ -60,7 +62,7 @@ export function* endHolds(op: Operator): Script {
       for (const { id } of op.plans(host).filter(awaitsCutover)) {
         op.begin(host, { type: 'cutoverPlan', planId: id }, () => {});
       }
-      for (const { migrationId, hold } of heldOn(op, host)) {
+      for (const { migrationId, hold } of heldMigrationsOn(op, host)) {
         if (hold?.isCuttingOver) continue;
         op.begin(host, { type: hold?.problem ? 'cancel' : 'cutover', migrationId }, () => {});
       }
@@ -69,6 +71,6 @@ export function* endHolds(op: Operator): Script {
   }
 }
 
-function heldOn(op: Operator, host: SimHost): readonly MigrationStatus[] {
+function heldMigrationsOn(op: Operator, host: SimHost): readonly MigrationStatus[] {
   return op.migrations(host).filter(({ side, hold }) => side === 'source' && hold !== null);
 }

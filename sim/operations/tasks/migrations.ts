@@ -2,7 +2,7 @@
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
-import { THROTTLED } from '../../agents/qemu-chores.ts';
+import { THROTTLED } from '../../agents/qemu-interventions.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';

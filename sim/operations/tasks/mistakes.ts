@@ -20,9 +20,9 @@ export function* makeMistake(op: Operator, vm: string): Script {
   ];
   const command = op.pick(mistakes) as Command;
   op.site.world.sometimes('an operator made a mistake');
-  const isWrongWord = command.type === 'claim' || command.type === 'group';
+  const isFalseAssertion = command.type === 'claim' || command.type === 'group';
   yield* wait((resume) => {
-    const endWatch = isWrongWord ? powerOffWhenSilent(op, at, owner) : () => {};
+    const endWatch = isFalseAssertion ? powerOffWhenSilent(op, at, owner) : () => {};
     op.begin(at, command, (outcome) => {
       endWatch();
       resume(outcome);

@@ -41,7 +41,7 @@ export function snapshot(op: Operator, vm: CatalogVm): boolean {
   const file = `${posix.dirname(top.path)}/${vm.name}-${world.nowUs}.qcow2`;
   if (!qemu.run('blockdev-snapshot-sync', { device: 'vda', 'snapshot-file': file }).ok)
     return false;
-  journal.note('snapshot', qemu.simHost, { vm: vm.name, file });
+  journal.record('snapshot', qemu.simHost, { vm: vm.name, file });
   return true;
 }
 
@@ -56,7 +56,7 @@ export function* takeSnapshot(op: Operator, vm: CatalogVm): Script {
 
 /** No host has the whole VM after a broken post-copy, and dwcp leaves both halves to the operator. */
 export function endBrokenPostcopies({ site: { copies } }: Operator): void {
-  for (const { process } of copies.living) {
+  for (const { process } of copies.liveCopies) {
     if (!(process instanceof SimQemu)) continue;
     if ((process.sending ?? process.receiving)?.status !== 'postcopy-paused') continue;
     for (const half of copies.of(process.vm)) copies.kill(half);

@@ -1,7 +1,7 @@
 /** Hosts that fail, hang or are shut down, and what operators do then. */
 import type { SimHost } from '../../world/host.ts';
 import { whileFenced } from '../operator/fencing.ts';
-import { commits } from '../operator/hints.ts';
+import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
@@ -110,7 +110,7 @@ export function* hangAndReturn(op: Operator, vm: string): Script {
  * continues to run.
  */
 export function* reconnect(op: Operator, host: SimHost): Script {
-  if (!op.site.machine(host).isIsolated || !(yield* commits(op, host))) return;
+  if (!op.site.machine(host).isIsolated || !(yield* canCommit(op, host))) return;
   // The agent logs each VM that has not answered yet, and cannot judge such a VM before it does.
   while ((op.site.agents.node(host)?.view.silent.size ?? 0) > 0) yield* op.sleep(1);
   yield* op.sleep(3);

@@ -4,7 +4,7 @@ import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 
-const LOOKS_MAX = 400;
+const POLLS_MAX = 400;
 
 export function* anyPlan(op: Operator, vm: string): Script {
   const subject = op.hostOf(vm) ?? op.pick(op.site.world.hosts);
@@ -26,10 +26,10 @@ export function* runPlan(op: Operator, at: SimHost, goal: PlanGoal): Script<Plan
   if (isWayward && op.chance(30)) yield* op.sleep(0, 4);
   if (!(yield* op.run(at, { type: 'runPlan', planId })).ok) return null;
   if (isWayward && op.chance(20)) yield* op.run(at, { type: 'stopPlan', planId });
-  for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
+  for (let polls = 0; polls < POLLS_MAX; polls += 1) {
     const plan = op.plans(at).find(({ id }) => id === planId);
     if (plan?.state === 'ended') {
-      op.site.journal.note('planEnded', at, { plan });
+      op.site.journal.record('planEnded', at, { plan });
       return plan;
     }
     if (plan?.isHolding && op.chance(20)) {

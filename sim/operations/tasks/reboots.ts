@@ -68,7 +68,7 @@ export function* shutDownWithoutAgent(op: Operator, host: SimHost, offUs: number
   let isOver = false;
   pressPowerButtons(unmanagedQemus(site.agents.guests(host)), SHUTDOWN_TIMEOUT_MS, () => {
     isOver = true;
-    site.journal.note('buttonsPressed', host, null);
+    site.journal.record('buttonsPressed', host, null);
   });
   try {
     while (!isOver && host.up) yield* op.sleep(0.25);

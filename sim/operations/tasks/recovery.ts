@@ -5,7 +5,7 @@ import type { ClaimReceipt } from '../../../src/api.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import { runFenced, whileFenced } from '../operator/fencing.ts';
-import { hostAfter, needsConsent, otherVoters, printed } from '../operator/hints.ts';
+import { errorTextOf, hostNamedInError, needsConsent, otherVoters } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { clearStaleMark, isBeyondTheLog, nameCurrentDisk } from './disks.ts';
@@ -20,9 +20,9 @@ export function* bringUp(op: Operator, vm: string, first?: SimHost): Script<stri
   for (let attempt = 0; attempt < ATTEMPTS && at !== undefined; attempt += 1) {
     const started = yield* op.run(at, { type: 'start', vm, ...(host && { host }) });
     if (started.ok) return null;
-    obstacle = printed(started);
+    obstacle = errorTextOf(started);
     host = undefined;
-    const holder = hostAfter(op, 'runs on', started);
+    const holder = hostNamedInError(op, 'runs on', started);
     if (holder !== null && !isFrozen(op, holder, vm)) return null;
     at = yield* followAdvice(op, vm, at, started);
   }
@@ -36,8 +36,8 @@ function* followAdvice(
   at: SimHost,
   refusal: Outcome<unknown>,
 ): Script<SimHost | undefined> {
-  const holder = hostAfter(op, 'runs on', refusal);
-  const dead = holder === null ? hostAfter(op, '--from', refusal) : op.ownerOf(holder, vm);
+  const holder = hostNamedInError(op, 'runs on', refusal);
+  const dead = holder === null ? hostNamedInError(op, '--from', refusal) : op.ownerOf(holder, vm);
   if (holder !== null && dead === holder)
     return (yield* decideCopy(op, vm, holder)).ok ? at : undefined;
   if (dead !== null) {
@@ -45,9 +45,10 @@ function* followAdvice(
     return isLost ? yield* takeOver(op, vm, dead) : undefined;
   }
   if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
-  if (printed(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
+  if (errorTextOf(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
   return (
-    hostAfter(op, '(?:agent of|are on|VM on|\\.raw on)', refusal) ?? clearStaleMark(op, vm, refusal)
+    hostNamedInError(op, '(?:agent of|are on|VM on|\\.raw on)', refusal) ??
+    clearStaleMark(op, vm, refusal)
   );
 }
 

@@ -1,6 +1,6 @@
 /** Brings a host back into the cluster as the manual says: after its removal, or after it lost its data directory. */
 import type { SimHost } from '../../world/host.ts';
-import { commits, printed } from '../operator/hints.ts';
+import { canCommit, errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { replaceDirectory } from '../site/data-directory.ts';
@@ -10,7 +10,7 @@ export function* repairAnyHost(op: Operator): Script {
   const at = op.pick(op.agents);
   if (at === undefined) return;
   const host = op.pick(op.site.world.hosts.filter((each) => needsRepair(op, at, each)));
-  if (host !== undefined && (yield* commits(op, at))) yield* repair(op, at, host);
+  if (host !== undefined && (yield* canCommit(op, at))) yield* repair(op, at, host);
 }
 
 export function needsRepair(op: Operator, at: SimHost, host: SimHost): boolean {
@@ -26,7 +26,7 @@ export function* repair(op: Operator, at: SimHost, host: SimHost): Script<string
     if (!mustRejoin(op, at, host)) return `nothing is committed for ${host.name}`;
     if (engine === 'raft') {
       const removed = yield* removeHost(op, at, host);
-      if (!removed.ok) return printed(removed);
+      if (!removed.ok) return errorTextOf(removed);
     } else if (machine.exit !== null) replaceDirectory(op.site, host, null);
   }
   if (!isMember(op, at, host)) {
@@ -40,13 +40,13 @@ export function* repair(op: Operator, at: SimHost, host: SimHost): Script<string
   yield* op.sleep(4);
   if (engine === 'pbft') {
     const added = yield* changeGroup(op, at, { type: 'add', host: host.name });
-    if (!added.ok) return printed(added);
+    if (!added.ok) return errorTextOf(added);
   }
   return (yield* isRepaired(op, host)) ? null : `${host.name} has not joined`;
 }
 
 function* isRepaired(op: Operator, host: SimHost): Script<boolean> {
-  if (!(yield* commits(op, host))) return false;
+  if (!(yield* canCommit(op, host))) return false;
   op.site.machine(host).hasLostRecords = false;
   return true;
 }

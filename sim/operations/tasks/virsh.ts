@@ -29,7 +29,7 @@ export function virshStart(
   done: (outcome?: unknown) => void = () => {},
 ): void {
   defineIfMissing(site, vm, host);
-  const daemon = answering(site, host);
+  const daemon = responsiveDaemonOf(site, host);
   const domain = daemon?.domain(vm.name);
   if (!daemon || !domain) return done();
   const isManaged = daemon.hook.guarded().includes(domain.id.uuid);
@@ -42,9 +42,9 @@ export function virshStart(
     isOver = true;
   };
   const start = { vm: vm.name };
-  site.journal.note('virshStart', host, { start, stage: 'begun' });
+  site.journal.record('virshStart', host, { start, stage: 'begun' });
   daemon.start(domain, (started) => {
-    site.journal.note('virshStart', host, { start, stage: 'answered' });
+    site.journal.record('virshStart', host, { start, stage: 'answered' });
     end(started);
   });
   // A libvirtd that dies never answers.
@@ -53,7 +53,7 @@ export function virshStart(
 
 /** `virsh resume` of every domain that the host shows as paused by a migration. */
 export function virshResume(site: Site, host: SimHost): void {
-  const daemon = answering(site, host);
+  const daemon = responsiveDaemonOf(site, host);
   for (const domain of daemon?.domains ?? []) {
     const isWanted = !site.agents.log.vm(domain.id.name).isPausedByOperator;
     if (!isWanted || domain.state.pausedBy !== 'migration') continue;
@@ -81,12 +81,12 @@ export function* restartWithVirsh(op: Operator, vm: CatalogVm): Script {
 }
 
 function defineIfMissing(site: Site, { domain }: CatalogVm, host: SimHost): void {
-  const daemon = answering(site, host);
+  const daemon = responsiveDaemonOf(site, host);
   if (domain !== undefined && daemon?.domain(domain.name) === null)
     daemon.define(domainXml(domain));
 }
 
-function answering(site: Site, host: SimHost): SimLibvirtd | null {
+function responsiveDaemonOf(site: Site, host: SimHost): SimLibvirtd | null {
   const daemon = site.libvirt?.on(host).daemon;
   return daemon?.status === 'up' && !site.machine(host).isHung ? daemon : null;
 }

@@ -31,7 +31,7 @@ export function* install(op: Operator, entry: CatalogVm): Script {
 }
 
 /** Looks for a VM that no agent shows as running, and brings it up. */
-export function* patrol(op: Operator): Script {
+export function* startMissingVm(op: Operator): Script {
   const isUp = (vm: string): boolean =>
     op.agents.some((host) => ['running', 'paused'].includes(op.listed(host, vm)?.state ?? ''));
   const down = op.pick(op.site.vms.filter(({ name }) => !isUp(name)));

@@ -8,7 +8,7 @@ import type { PageRecord } from './frame.ts';
 
 /** A page with more changed words than this is sent in full. */
 const CHANGES_MAX = 64;
-const WORDS = PAGE_BYTES / 4;
+const WORDS_PER_PAGE = PAGE_BYTES / 4;
 
 interface Baseline {
   seq: number;
@@ -71,7 +71,7 @@ export class SimBaselines {
 
 function changesOf(before: Uint32Array, now: Uint32Array): Uint32Array | null {
   const changes: number[] = [];
-  for (let at = 0; at < WORDS; at += 1) {
+  for (let at = 0; at < WORDS_PER_PAGE; at += 1) {
     if (before[at] === now[at]) continue;
     if (changes.length === 2 * CHANGES_MAX) return null;
     changes.push(at, now[at] as number);

@@ -34,6 +34,7 @@ import type { SimHost } from '../../world/host.ts';
 import { withoutDevice } from '../rdma-absent.ts';
 import { ByteReceiving, ByteSending } from './byte-transfers.ts';
 import type { SimContentCache } from './content-cache.ts';
+import { type EncryptionObserver, SimLinkKeys } from './encryption.ts';
 import { Inbound } from './inbound.ts';
 import { type Carrier, isSame, LinkState, nameOf } from './link-state.ts';
 import type { LocalSockets } from './local-socket.ts';
@@ -41,7 +42,6 @@ import { Outbound } from './outbound.ts';
 import { PageReceiving } from './page-receiving.ts';
 import { PageSending } from './page-sending.ts';
 import { pipeReader, pipeWriter } from './pipes.ts';
-import { type SealObserver, SimLinkKeys } from './seal.ts';
 import type { Receiving, TransferHost, TransferObserver } from './sending.ts';
 
 const TRANSFERS_MAX = 64;
@@ -49,10 +49,10 @@ const TRANSFERS_MAX = 64;
 const ROT_PERMYRIAD = 300;
 
 /** The parts that a link shares with the other links of its host and world. */
-export interface LinkSurroundings {
+export interface LinkContext {
   readonly sockets: LocalSockets;
   readonly observers: readonly TransferObserver[];
-  readonly seals: SealObserver | null;
+  readonly encryptionObserver: EncryptionObserver | null;
   /** A host's content cache; null for a host without a cache. */
   readonly caches: ((host: string) => SimContentCache | null) | null;
   /** The round-trip time that this host measures to a peer. */
@@ -65,7 +65,7 @@ export class SimBulkLink implements BulkLink {
   readonly outbound: Outbound;
   readonly #state = new LinkState();
   readonly #host: SimHost;
-  readonly #around: LinkSurroundings;
+  readonly #context: LinkContext;
   readonly #transferHost: TransferHost;
   #sessions = 0;
   #sharesContent = false;
@@ -78,15 +78,15 @@ export class SimBulkLink implements BulkLink {
   #rdma = NO_RDMA_COUNTERS;
   #lastByteReceiver: ByteReceiving | null = null;
 
-  constructor(host: SimHost, options: BulkLinkOptions, around: LinkSurroundings) {
+  constructor(host: SimHost, options: BulkLinkOptions, context: LinkContext) {
     this.#host = host;
-    this.#around = around;
+    this.#context = context;
     this.peer = options.peer;
     this.inbound = new Inbound(host, this.#state);
-    this.outbound = new Outbound(host, this.#state, around.seals);
+    this.outbound = new Outbound(host, this.#state, context.encryptionObserver);
     const { windowBytes, chunkBytes, keys } = options;
     const { world } = host;
-    const { observers, caches } = around;
+    const { observers, caches } = context;
     this.#state.keys = this.#keysOf(keys ?? null);
     this.#transferHost = {
       windowBytes,
@@ -100,7 +100,7 @@ export class SimBulkLink implements BulkLink {
       sometimes: (label) => world.sometimes(label),
       acked: (stream, tuning) => this.#acked(stream, tuning),
       kick: () => this.outbound.kick(),
-      ackChanged: (name) => this.inbound.tellAck(name),
+      ackChanged: (name) => this.inbound.reportAck(name),
       later: (run) => void host.after(0, 'bulk', run),
     };
   }
@@ -108,8 +108,8 @@ export class SimBulkLink implements BulkLink {
   // ---- the port -----------------------------------------------------------------------------------
 
   /** A simulated host has no RDMA device, so its streams fall back to TCP. */
-  setRdma(wish: RdmaPolicy, why: string): void {
-    this.#rdma = withoutDevice(wish, why);
+  setRdma(policy: RdmaPolicy, why: string): void {
+    this.#rdma = withoutDevice(policy, why);
   }
 
   setMaxBandwidth(bytesPerSec: number): void {
@@ -148,7 +148,7 @@ export class SimBulkLink implements BulkLink {
     const { name, incarnation, world } = this.#host;
     world.sometimes('a link got the keys of a later session', this.#sessions > 1);
     const by = `${name}#${incarnation} to ${this.peer}, session ${this.#sessions}`;
-    return new SimLinkKeys(by, keys, this.#around.seals);
+    return new SimLinkKeys(by, keys, this.#context.encryptionObserver);
   }
 
   tune({ congestionControl, chunkBytes }: BulkLinkTuning): string | null {
@@ -173,7 +173,7 @@ export class SimBulkLink implements BulkLink {
 
   /** The bottleneck is not simulated, so `busyUs` stays 0. */
   pathFacts(): BulkPathFacts {
-    const rttUs = this.#around.rttUs(this.peer);
+    const rttUs = this.#context.rttUs(this.peer);
     return {
       streams: this.#state.streams.length,
       rttUs,
@@ -210,7 +210,7 @@ export class SimBulkLink implements BulkLink {
     this.#mayOpen(this.outbound.senders.length);
     const sender = new PageSending(this.#transferHost, options, region, listener);
     this.outbound.senders.push(sender);
-    return this.#removing(this.outbound.senders, sender);
+    return this.#removeOnClose(this.outbound.senders, sender);
   }
 
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver {
@@ -231,11 +231,11 @@ export class SimBulkLink implements BulkLink {
     this.#mayOpen(this.outbound.senders.length);
     const { listenPath } = options;
     assert(typeof listenPath === 'string', 'simulated connections have no descriptors');
-    const stop = (): void => this.#around.sockets.unlisten(listenPath);
+    const stop = (): void => this.#context.sockets.unlisten(listenPath);
     const sender = new ByteSending(this.#transferHost, nameOf(options), listener, stop);
-    this.#around.sockets.listen(listenPath, 'agent', (end) => sender.accepted(end));
+    this.#context.sockets.listen(listenPath, 'agent', (end) => sender.accepted(end));
     this.outbound.senders.push(sender);
-    return this.#removing(this.outbound.senders, sender);
+    return this.#removeOnClose(this.outbound.senders, sender);
   }
 
   receiveBytes(
@@ -245,7 +245,7 @@ export class SimBulkLink implements BulkLink {
     this.#mayOpen(this.inbound.receivers.length);
     const { connectPath } = options;
     assert(typeof connectPath === 'string', 'simulated connections have no descriptors');
-    const local = this.#around.sockets.connect(connectPath, 'agent');
+    const local = this.#context.sockets.connect(connectPath, 'agent');
     if (local === null) {
       const message = `cannot open the local socket ${connectPath}`;
       throw new DwcpError('ERR_DWCP_NATIVE', message, { errno: 'ECONNREFUSED' });
@@ -262,20 +262,20 @@ export class SimBulkLink implements BulkLink {
 
   writePipe(options: PipeOptions): PipeWriter {
     this.#mayOpen(this.outbound.senders.length);
-    const [local, engines] = this.#around.sockets.pair('agent', 'agent');
+    const [local, engines] = this.#context.sockets.pair('agent', 'agent');
     const host = this.#transferHost;
-    const sender = new ByteSending(host, nameOf(options), failuresTo(options), () => {});
+    const sender = new ByteSending(host, nameOf(options), failureForwarder(options), () => {});
     sender.accepted(engines);
     this.outbound.senders.push(sender);
-    const transfer = this.#removing(this.outbound.senders, sender);
+    const transfer = this.#removeOnClose(this.outbound.senders, sender);
     return pipeWriter({ local, transfer, later: host.later });
   }
 
   readPipe(options: PipeOptions, onBytes: PipeListener): PipeReader {
     this.#mayOpen(this.inbound.receivers.length);
-    const [local, engines] = this.#around.sockets.pair('agent', 'agent');
+    const [local, engines] = this.#context.sockets.pair('agent', 'agent');
     const host = this.#transferHost;
-    const receiver = new ByteReceiving(host, nameOf(options), engines, failuresTo(options));
+    const receiver = new ByteReceiving(host, nameOf(options), engines, failureForwarder(options));
     return pipeReader({ local, transfer: this.#opened(receiver), later: host.later }, onBytes);
   }
 
@@ -320,11 +320,11 @@ export class SimBulkLink implements BulkLink {
     this.inbound.receivers.push(receiver);
     // Announce our credit now, because the sender may send only one chunk until it knows the
     // credit.
-    this.inbound.tellAck(receiver.name);
-    return this.#removing(this.inbound.receivers, receiver);
+    this.inbound.reportAck(receiver.name);
+    return this.#removeOnClose(this.inbound.receivers, receiver);
   }
 
-  #removing<T extends { close(): void }>(list: { close(): void }[], transfer: T): T {
+  #removeOnClose<T extends { close(): void }>(list: { close(): void }[], transfer: T): T {
     const close = transfer.close.bind(transfer);
     transfer.close = () => {
       const index = list.indexOf(transfer);
@@ -335,6 +335,8 @@ export class SimBulkLink implements BulkLink {
   }
 }
 
-function failuresTo({ onFailure }: PipeOptions): (event: ByteSendEvent | ByteReceiveEvent) => void {
+function failureForwarder({
+  onFailure,
+}: PipeOptions): (event: ByteSendEvent | ByteReceiveEvent) => void {
   return (event) => event.type === 'failed' && onFailure(event.error);
 }

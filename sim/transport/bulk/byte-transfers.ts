@@ -66,7 +66,7 @@ export class ByteSending extends Sending implements ByteSender {
   close(): void {
     this.#listener = null;
     this.failed = true;
-    this.#hide();
+    this.#closeLocalSocket();
   }
 
   protected hasWork(): boolean {
@@ -83,7 +83,7 @@ export class ByteSending extends Sending implements ByteSender {
     return encodeBytes(this.name, seq, payload, payload.length === 0);
   }
 
-  protected told(): void {}
+  protected onRefusalCount(): void {}
 
   protected released(seq: number): void {
     this.#ackedBytes += this.#bytesOf.get(seq) ?? 0;
@@ -96,12 +96,12 @@ export class ByteSending extends Sending implements ByteSender {
     this.host.later(() => this.#listener?.({ type: 'drained' }));
   }
 
-  protected tellFailed(error: DwcpError): void {
-    this.#hide();
+  protected reportFailure(error: DwcpError): void {
+    this.#closeLocalSocket();
     this.#listener?.({ type: 'failed', error });
   }
 
-  #hide(): void {
+  #closeLocalSocket(): void {
     this.#stopListening();
     this.#local?.close();
     this.#local = null;
@@ -129,7 +129,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
   readonly refusals: RefusalLog = new RefusalLog();
   readonly #core: LinkReceiveCore;
   readonly #local: LocalEnd;
-  readonly #held = new Map<number, ByteChunk>();
+  readonly #bufferedChunks = new Map<number, ByteChunk>();
   #listener: ((event: ByteReceiveEvent) => void) | null;
   #nextSeq = 1;
   #written = 0;
@@ -166,7 +166,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     if (this.#isOver) return 'duplicate';
     const offer = this.#core.offered(chunk.seq, frameBytes);
     if (offer !== 'new') return offer === 'duplicate' ? offer : null;
-    this.#held.set(chunk.seq, chunk);
+    this.#bufferedChunks.set(chunk.seq, chunk);
     this.#wireBytes += frameBytes;
     this.#flush();
     return 'landed';
@@ -198,7 +198,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
     let changed = false;
     for (;;) {
       const seq = this.#nextSeq;
-      const chunk = this.#held.get(seq);
+      const chunk = this.#bufferedChunks.get(seq);
       if (chunk === undefined || this.#isOver) break;
       if (this.#local.isBroken) {
         const message = 'cannot write to the local socket of a forwarded stream';
@@ -211,7 +211,7 @@ export class ByteReceiving implements Receiving, ByteReceiver {
       this.#localBytes += taken;
       if (taken < rest.length) break;
       if (chunk.isEnd) this.#local.end();
-      this.#held.delete(seq);
+      this.#bufferedChunks.delete(seq);
       this.#written = 0;
       this.#core.markWritten(seq);
       this.#nextSeq += 1;

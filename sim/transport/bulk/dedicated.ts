@@ -59,7 +59,7 @@ export class SimDedicated {
   #pump(): void {
     const local = this.#local;
     if (local === null || this.#isClosed) return;
-    while (this.#unwritten.length > 0 && local.room >= SEGMENT_BYTES) {
+    while (this.#unwritten.length > 0 && local.freeBytes >= SEGMENT_BYTES) {
       local.write(this.#unwritten.shift() as Uint8Array);
     }
     while (local.unreadBytes > 0 && this.#tcp.unackedBytes < IN_FLIGHT_BYTES) {

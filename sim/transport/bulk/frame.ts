@@ -65,7 +65,7 @@ export function encodePages(
     writeRecord(frame, view, at, record);
     at += bytesOf(record);
   }
-  seal(frame, view);
+  writeChecksum(frame, view);
   return frame;
 }
 
@@ -104,7 +104,7 @@ export function encodeBytes(
   const flags = isEnd ? 1 : 0;
   const view = writeHeader(frame, name, seq, { type: 2, count: payload.length, flags });
   frame.set(payload, HEADER_BYTES);
-  seal(frame, view);
+  writeChecksum(frame, view);
   return frame;
 }
 
@@ -178,7 +178,7 @@ function writeHeader(
   return view;
 }
 
-function seal(frame: Uint8Array, view: DataView): void {
+function writeChecksum(frame: Uint8Array, view: DataView): void {
   view.setUint32(TAG_AT, tagOf(frame));
 }
 

@@ -2,9 +2,9 @@
 import { isReplay } from '../../../src/native.ts';
 import type { SimEvent } from '../../world/event-queue.ts';
 import type { SimHost } from '../../world/host.ts';
+import type { EncryptionStamp } from './encryption.ts';
 import { type ByteChunk, type ChunkName, decodeChunk, type PageChunk } from './frame.ts';
 import { type Carrier, isSame, type LinkState, nameOf } from './link-state.ts';
-import type { Seal } from './seal.ts';
 import type { Receiving } from './sending.ts';
 
 /**
@@ -20,8 +20,8 @@ export class Inbound {
   readonly #state: LinkState;
   #repeats: SimEvent | null = null;
   /** A chunk that an eavesdropper kept for a replay. */
-  #overheard: { readonly frame: Uint8Array; readonly seal: Seal } | null = null;
-  #landedUs: number | null = null;
+  #capturedFrame: { readonly frame: Uint8Array; readonly stamp: EncryptionStamp } | null = null;
+  #lastWrittenUs: number | null = null;
 
   constructor(host: SimHost, state: LinkState) {
     this.#host = host;
@@ -32,12 +32,12 @@ export class Inbound {
   attached(stream: Carrier): void {
     const acks = this.receivers.map((receiver) => ({ name: receiver.name, ack: receiver.ack() }));
     for (const { name, ack } of acks) stream.sendAck(name, ack);
-    this.#tellRefusals();
+    this.#sendRefusals();
   }
 
-  onChunk(stream: Carrier, frame: Uint8Array, seal: Seal | null): void {
+  onChunk(stream: Carrier, frame: Uint8Array, stamp: EncryptionStamp | null): void {
     this.#state.counts.wireBytesReceived += frame.length;
-    const isFresh = seal === null || this.#state.keys?.opener.mark(seal) === true;
+    const isFresh = stamp === null || this.#state.keys?.opener.mark(stamp) === true;
     const chunk = decodeChunk(frame);
     if (chunk === null) {
       this.#state.counts.chunksCorrupt += 1;
@@ -47,16 +47,16 @@ export class Inbound {
     if (receiver === undefined) return stream.sendReset(nameOf(chunk));
     if (isReplay(isFresh, receiver.holds(chunk.seq))) return this.replayed(stream);
     this.#take(stream, receiver, chunk, frame.length);
-    if (seal !== null) this.#listenIn(stream, frame, seal);
+    if (stamp !== null) this.#captureAndReplay(stream, frame, stamp);
   }
 
   /** Simulates an eavesdropper that keeps a frame and replays it later. */
-  #listenIn(stream: Carrier, frame: Uint8Array, seal: Seal): void {
-    const kept = this.#overheard;
-    this.#overheard ??= { frame, seal };
-    if (kept === null || !this.#host.world.buggify('a chunk is replayed')) return;
-    this.#overheard = null;
-    stream.inject(kept.frame, kept.seal);
+  #captureAndReplay(stream: Carrier, frame: Uint8Array, stamp: EncryptionStamp): void {
+    const capturedFrame = this.#capturedFrame;
+    this.#capturedFrame ??= { frame, stamp };
+    if (capturedFrame === null || !this.#host.world.buggify('a chunk is replayed')) return;
+    this.#capturedFrame = null;
+    stream.inject(capturedFrame.frame, capturedFrame.stamp);
   }
 
   /** Ends a stream whose frame failed authentication. */
@@ -80,45 +80,47 @@ export class Inbound {
   ): void {
     const taken = receiver.take(chunk, frameBytes);
     if (taken === null) return stream.fail('ERR_DWCP_PROTOCOL', 'sequence or credit exceeded');
-    if (taken === 'landed') this.#landed();
+    if (taken === 'landed') this.#onChunkWritten();
     else this.#state.counts.chunksDuplicate += 1;
-    if (receiver.refusals.hasUnconfirmed()) this.#tellRefusals();
+    if (receiver.refusals.hasUnconfirmed()) this.#sendRefusals();
     stream.sendAck(receiver.name, receiver.ack());
   }
 
   /** Repeats refusals until the sender confirms them, because a dying stream loses its frames. */
-  #tellRefusals(): void {
+  #sendRefusals(): void {
     const [stream] = this.#state.streams;
     const waiting = this.receivers.filter(({ refusals }) => refusals.hasUnconfirmed());
     if (stream === undefined || waiting.length === 0) return;
     for (const { name, refusals } of waiting) {
-      const untold = refusals.tell();
-      if (untold !== null) stream.sendRefused(name, untold.first, untold.pages);
+      const unreportedRefusals = refusals.tell();
+      if (unreportedRefusals !== null)
+        stream.sendRefused(name, unreportedRefusals.first, unreportedRefusals.pages);
     }
     if (this.#repeats !== null) return;
     this.#repeats = this.#host.after(TICK_US, 'refusals', () => {
       this.#repeats = null;
       for (const { refusals } of this.receivers) refusals.tick();
-      if (!this.#state.isClosed) this.#tellRefusals();
+      if (!this.#state.isClosed) this.#sendRefusals();
     });
   }
 
-  onHeard(stream: Carrier, name: ChunkName, refusals: number): void {
+  onRefusalsAcked(stream: Carrier, name: ChunkName, refusals: number): void {
     const receiver = this.receivers.find((each) => isSame(each.name, name));
     if (receiver === undefined || receiver.refusals.confirm(refusals)) return;
     stream.fail('ERR_DWCP_PROTOCOL', 'the peer confirmed page refusals that were never sent');
   }
 
-  tellAck(name: ChunkName): void {
+  reportAck(name: ChunkName): void {
     const receiver = this.receivers.find((each) => isSame(each.name, name));
     if (receiver === undefined) return;
     for (const stream of this.#state.streams) stream.sendAck(name, receiver.ack());
   }
 
-  #landed(): void {
+  #onChunkWritten(): void {
     const { nowUs } = this.#host.world;
     this.#state.counts.chunksWritten += 1;
-    if (this.#landedUs !== null) this.stallUs = Math.max(this.stallUs, nowUs - this.#landedUs);
-    this.#landedUs = nowUs;
+    if (this.#lastWrittenUs !== null)
+      this.stallUs = Math.max(this.stallUs, nowUs - this.#lastWrittenUs);
+    this.#lastWrittenUs = nowUs;
   }
 }

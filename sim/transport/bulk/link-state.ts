@@ -1,7 +1,7 @@
 /** The state that the inbound and outbound halves of a simulated bulk link share. */
 import type { CongestionControl } from '../../../src/ports/transport.ts';
+import type { EncryptionStamp, SimLinkKeys } from './encryption.ts';
 import type { ChunkName } from './frame.ts';
-import type { Seal, SimLinkKeys } from './seal.ts';
 import type { Ack } from './sending.ts';
 
 /** A link's view of a stream that carries its chunks. */
@@ -12,14 +12,14 @@ export interface Carrier {
   /** The bytes of the chunks that this stream carried. */
   ackedBytes: number;
   readonly mayWrite: boolean;
-  sendChunk(frame: Uint8Array, seal: Seal | null): void;
+  sendChunk(frame: Uint8Array, stamp: EncryptionStamp | null): void;
   sendAck(name: ChunkName, ack: Ack): void;
   sendReset(name: ChunkName): void;
   sendRefused(name: ChunkName, first: number, pages: readonly number[]): void;
-  sendHeard(name: ChunkName, refusals: number): void;
+  sendRefusalsAck(name: ChunkName, refusals: number): void;
   fail(code: 'ERR_DWCP_PROTOCOL' | 'ERR_DWCP_CORRUPT', message: string): void;
   /** Delivers a frame as if this stream had received it. */
-  inject(frame: Uint8Array, seal: Seal): void;
+  inject(frame: Uint8Array, stamp: EncryptionStamp): void;
   close(): void;
 }
 

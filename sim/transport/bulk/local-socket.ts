@@ -111,24 +111,24 @@ export class LocalEnd {
     return taken;
   }
 
-  get room(): number {
+  get freeBytes(): number {
     return BUFFER_BYTES - (this.#peer as LocalEnd).#unreadBytes;
   }
 
   read(max: number): Uint8Array {
     const parts: Uint8Array[] = [];
-    let got = 0;
-    while (got < max && this.#unread.length > 0) {
+    let bytesRead = 0;
+    while (bytesRead < max && this.#unread.length > 0) {
       const first = this.#unread[0] as Uint8Array;
-      const part = first.subarray(0, max - got);
+      const part = first.subarray(0, max - bytesRead);
       parts.push(part);
-      got += part.length;
+      bytesRead += part.length;
       if (part.length === first.length) this.#unread.shift();
       else this.#unread[0] = first.subarray(part.length);
     }
-    this.#unreadBytes -= got;
-    if (got > 0) (this.#peer as LocalEnd).#wake('writable');
-    return joined(parts, got);
+    this.#unreadBytes -= bytesRead;
+    if (bytesRead > 0) (this.#peer as LocalEnd).#wake('writable');
+    return joined(parts, bytesRead);
   }
 
   get unreadBytes(): number {

@@ -3,9 +3,13 @@ import { PacingBucket } from '../../../src/native.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import type { SimEvent } from '../../world/event-queue.ts';
 import type { SimHost } from '../../world/host.ts';
+import {
+  ENCRYPTION_OVERHEAD_BYTES,
+  type EncryptionObserver,
+  type EncryptionStamp,
+} from './encryption.ts';
 import { type ChunkName, tagOfFrame } from './frame.ts';
 import { type Carrier, isSame, type LinkState } from './link-state.ts';
-import { SEAL_BYTES, type Seal, type SealObserver } from './seal.ts';
 import type { Ack, Sending, Staged } from './sending.ts';
 
 export class Outbound {
@@ -14,16 +18,16 @@ export class Outbound {
   idlePulls = 0;
   readonly #host: SimHost;
   readonly #state: LinkState;
-  readonly #seals: SealObserver | null;
+  readonly #encryptionObserver: EncryptionObserver | null;
   readonly #bucket = new PacingBucket();
   #turn = 0;
   #isPumping = false;
   #throttled: SimEvent | null = null;
 
-  constructor(host: SimHost, state: LinkState, seals: SealObserver | null) {
+  constructor(host: SimHost, state: LinkState, encryptionObserver: EncryptionObserver | null) {
     this.#host = host;
     this.#state = state;
-    this.#seals = seals;
+    this.#encryptionObserver = encryptionObserver;
   }
 
   setRate(bytesPerSec: number): void {
@@ -34,9 +38,10 @@ export class Outbound {
   onRefused(stream: Carrier, name: ChunkName, first: number, pages: readonly number[]): void {
     const sender = this.senders.find((each) => isSame(each.name, name));
     if (sender === undefined) return;
-    const heard = sender.refused(first, pages);
-    if (heard === null) return stream.fail('ERR_DWCP_PROTOCOL', 'refuses what was never named');
-    stream.sendHeard(name, heard);
+    const newlyRefused = sender.refused(first, pages);
+    if (newlyRefused === null)
+      return stream.fail('ERR_DWCP_PROTOCOL', 'refuses what was never named');
+    stream.sendRefusalsAck(name, newlyRefused);
   }
 
   onAck(stream: Carrier, name: ChunkName, ack: Ack): void {
@@ -58,11 +63,11 @@ export class Outbound {
     if (this.#isPumping || this.#state.isClosed) return;
     this.#isPumping = true;
     try {
-      let moved = true;
-      while (moved) {
-        moved = false;
+      let hasProgressed = true;
+      while (hasProgressed) {
+        hasProgressed = false;
         for (const stream of this.#state.streams) {
-          if (stream.mayWrite && this.#feed(stream)) moved = true;
+          if (stream.mayWrite && this.#feed(stream)) hasProgressed = true;
         }
       }
     } finally {
@@ -81,11 +86,11 @@ export class Outbound {
       const { frame } = staged;
       this.#state.counts.chunksSent += 1;
       if (reinjected) this.#state.counts.chunksReinjected += 1;
-      this.#seal(staged, reinjected);
-      const bytes = frame.length + (staged.seal === null ? 0 : SEAL_BYTES);
+      this.#encrypt(staged, reinjected);
+      const bytes = frame.length + (staged.stamp === null ? 0 : ENCRYPTION_OVERHEAD_BYTES);
       this.#state.counts.wireBytesSent += bytes;
       this.#bucket.take(bytes);
-      stream.sendChunk(frame, staged.seal);
+      stream.sendChunk(frame, staged.stamp);
       return true;
     }
     this.idlePulls += 1;
@@ -96,23 +101,24 @@ export class Outbound {
    * Encrypts a chunk. A resent chunk reuses its encrypted frame, unless the session has changed or
    * its key or nonce is too old for the receiver.
    */
-  #seal(staged: Staged, reinjected: boolean): void {
+  #encrypt(staged: Staged, reinjected: boolean): void {
     if (this.#state.keys === null) return;
-    const { sealer } = this.#state.keys;
+    const { encryptor } = this.#state.keys;
     const { world } = this.#host;
     const { frame, seq } = staged;
     const tag = tagOfFrame(frame);
-    const isSame = staged.seal !== null && staged.sealer === sealer && !sealer.isStale(staged.seal);
+    const isSame =
+      staged.stamp !== null && staged.encryptor === encryptor && !encryptor.isStale(staged.stamp);
     if (!isSame) {
-      if (staged.seal !== null) this.#state.counts.chunksReencrypted += 1;
-      world.sometimes('a chunk was encrypted again', staged.seal !== null);
-      const { generation } = sealer;
-      staged.seal = sealer.encryptChunk(seq, frame.length, tag);
-      staged.sealer = sealer;
-      world.sometimes('a key followed another', sealer.generation !== generation);
+      if (staged.stamp !== null) this.#state.counts.chunksReencrypted += 1;
+      world.sometimes('a chunk was encrypted again', staged.stamp !== null);
+      const { generation } = encryptor;
+      staged.stamp = encryptor.encryptChunk(seq, frame.length, tag);
+      staged.encryptor = encryptor;
+      world.sometimes('a key followed another', encryptor.generation !== generation);
     }
     world.sometimes('a chunk went out again as it was', isSame && reinjected);
-    this.#seals?.sent(staged.seal as Seal, tag);
+    this.#encryptionObserver?.sent(staged.stamp as EncryptionStamp, tag);
   }
 
   #isThrottled(): boolean {

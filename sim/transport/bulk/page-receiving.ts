@@ -20,7 +20,7 @@ import type { Ack, Receiving, TransferHost } from './sending.ts';
 type Delta = PageRecord & { readonly kind: 'delta' };
 
 /** A page's new content. `bytes` is null for zeros. */
-interface Landing {
+interface PageContent {
   readonly bytes: Uint8Array | null;
   readonly content: number;
 }
@@ -32,7 +32,7 @@ export class PageReceiving implements Receiving, PageReceiver {
   readonly #core: LinkReceiveCore;
   readonly #digestKey: DigestKey;
   readonly #digests: Uint8Array;
-  readonly #news: SimPageSet;
+  readonly #newlyWrittenPages: SimPageSet;
   readonly refusals: RefusalLog = new RefusalLog();
   #listener: ((event: ReceiveEvent) => void) | null;
   #isClosed = false;
@@ -55,7 +55,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     const { pageCount } = region.memory;
     this.#core = new LinkReceiveCore(host.windowBytes, pageCount);
     this.#digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES).fill(0xff);
-    this.#news = new SimPageSet(pageCount);
+    this.#newlyWrittenPages = new SimPageSet(pageCount);
   }
 
   holds(seq: number): boolean {
@@ -91,8 +91,8 @@ export class PageReceiving implements Receiving, PageReceiver {
 
   takeWrittenChunks(into: PageSet): void {
     if (this.#isClosed) throw new DwcpError('ERR_DWCP_CLOSED', 'the transfer was closed');
-    into.include(this.#news);
-    this.#news.clear();
+    into.include(this.#newlyWrittenPages);
+    this.#newlyWrittenPages.clear();
   }
 
   /** Always succeeds, because no RDMA peer writes to simulated memory. */
@@ -125,12 +125,12 @@ export class PageReceiving implements Receiving, PageReceiver {
   }
 
   /** Writes one page to memory, and records its digest. */
-  land(seq: number, page: number, { bytes, content }: Landing): void {
+  writePage(seq: number, page: number, { bytes, content }: PageContent): void {
     const { memory } = this.#region;
-    memory.land(page, bytes);
-    this.#news.add(page);
+    memory.writePage(page, bytes);
+    this.#newlyWrittenPages.add(page);
     memory.digest(page, this.#digestKey, this.#digests, page * PAGE_DIGEST_BYTES);
-    for (const observer of this.#host.observers) observer.landed(this.name, seq, page, content);
+    for (const observer of this.#host.observers) observer.onWritten(this.name, seq, page, content);
   }
 
   fits(content: number, expected: number): boolean {
@@ -138,7 +138,7 @@ export class PageReceiving implements Receiving, PageReceiver {
   }
 
   /** Applies a delta to a copy. Returns null unless base and result match their fingerprints. */
-  #built(page: number, { base, result, changes }: Delta): Landing | null {
+  #applyDelta(page: number, { base, result, changes }: Delta): PageContent | null {
     const words = wordsOf(this.#region.memory.page(page)).slice();
     if (!this.fits(fingerprintOf(words), base)) return null;
     for (let at = 0; at < changes.length; at += 2) {
@@ -149,17 +149,17 @@ export class PageReceiving implements Receiving, PageReceiver {
   }
 
   #takePage(seq: number, page: number, record: PageRecord): void {
-    const landing = this.#landingOf(page, record);
-    if (landing !== null) {
+    const pageContent = this.#decodePage(page, record);
+    if (pageContent !== null) {
       this.#core.admitPage(page, seq);
       this.#writtenPages += 1;
-      return this.land(seq, page, landing);
+      return this.writePage(seq, page, pageContent);
     }
     this.refusals.add(page);
     for (const observer of this.#host.observers) observer.refused(this.name, seq, page);
   }
 
-  #landingOf(page: number, record: PageRecord): Landing | null {
+  #decodePage(page: number, record: PageRecord): PageContent | null {
     const { cache } = this.#host;
     switch (record.kind) {
       case 'zero':
@@ -176,15 +176,15 @@ export class PageReceiving implements Receiving, PageReceiver {
         return { bytes, content: fingerprintOf(wordsOf(bytes)) };
       }
       case 'delta': {
-        if (this.#host.rots()) this.#rot(page);
-        const built = this.#built(page, record);
+        if (this.#host.rots()) this.#corruptPage(page);
+        const built = this.#applyDelta(page, record);
         if (built === null) this.#host.sometimes('a delta lacked its base');
         return built;
       }
     }
   }
 
-  #rot(page: number): void {
+  #corruptPage(page: number): void {
     const words = wordsOf(this.#region.memory.page(page));
     words[0] = (words[0] as number) ^ 1;
   }

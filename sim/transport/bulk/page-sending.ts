@@ -31,7 +31,7 @@ export class PageSending extends Sending implements PageSender {
   #ackedPages = 0;
   #baselines: SimBaselines | null = null;
   /** The fingerprints of the pages that the peer's cache probably holds. */
-  readonly #guess: Set<number>;
+  readonly #likelyCachedFingerprints: Set<number>;
 
   constructor(
     host: TransferHost,
@@ -45,7 +45,7 @@ export class PageSending extends Sending implements PageSender {
     this.#batches = new PageBatches(region.memory.pageCount);
     this.#isPlain = profile === 'v1';
     this.#listener = listener;
-    this.#guess = host.guess();
+    this.#likelyCachedFingerprints = host.guess();
     for (const observer of host.observers) observer.begins(this.name);
   }
 
@@ -80,14 +80,14 @@ export class PageSending extends Sending implements PageSender {
   }
 
   override refused(first: number, pages: readonly number[]): number | null {
-    const news = this.failed ? [] : this.#batches.refused(first, pages);
-    if (news === null) return null;
-    for (const page of news) this.#baselines?.forget(page);
+    const newlyRefused = this.failed ? [] : this.#batches.refused(first, pages);
+    if (newlyRefused === null) return null;
+    for (const page of newlyRefused) this.#baselines?.forget(page);
     this.host.kick();
     return this.#batches.refusalsReceived();
   }
 
-  protected told(refusals: number): void {
+  protected onRefusalCount(refusals: number): void {
     this.#batches.told(refusals);
   }
 
@@ -119,9 +119,9 @@ export class PageSending extends Sending implements PageSender {
 
   protected advanced(): void {
     for (
-      let landed = this.#batches.takeWrittenChunks(this.core.cumulative());
-      landed > 0;
-      landed -= 1
+      let writtenBatches = this.#batches.takeWrittenChunks(this.core.cumulative());
+      writtenBatches > 0;
+      writtenBatches -= 1
     ) {
       this.#openBatches.shift();
       const stillQueued = new Set(this.#openBatches.flat());
@@ -131,13 +131,13 @@ export class PageSending extends Sending implements PageSender {
     }
   }
 
-  protected tellFailed(error: DwcpError): void {
+  protected reportFailure(error: DwcpError): void {
     this.#listener?.({ type: 'failed', error });
   }
 
   #record(page: number, seq: number, isWhole: boolean, contents: number[]): PageRecord {
     const { memory } = this.#region;
-    const baselines = this.#baselinesOfNow();
+    const baselines = this.#currentBaselines();
     if (memory.isZero(page)) {
       contents.push(ZERO_CONTENT);
       baselines?.forget(page);
@@ -161,13 +161,13 @@ export class PageSending extends Sending implements PageSender {
   }
 
   /** Baselines are dropped outside the adaptive policy, where they would become stale. */
-  #baselinesOfNow(): SimBaselines | null {
+  #currentBaselines(): SimBaselines | null {
     if (this.host.codec.kind !== 'adaptive' || this.#isPlain) this.#baselines = null;
     else this.#baselines ??= new SimBaselines(BASELINES_MAX);
     return this.#baselines;
   }
 
   #known(content: number): PageRecord | null {
-    return this.#guess.has(content) ? { kind: 'known', content } : null;
+    return this.#likelyCachedFingerprints.has(content) ? { kind: 'known', content } : null;
   }
 }

@@ -5,13 +5,13 @@ import type { TransferHost } from './sending.ts';
 
 const READ_BYTES_MAX = 256 * 1024;
 
-interface PipeParts {
+interface PipeDependencies {
   readonly local: LocalEnd;
   readonly transfer: { close(): void };
   readonly later: TransferHost['later'];
 }
 
-export function pipeWriter({ local, transfer, later }: PipeParts): PipeWriter {
+export function pipeWriter({ local, transfer, later }: PipeDependencies): PipeWriter {
   let pending: { rest: Uint8Array; readonly done: () => void } | null = null;
   let isClosed = false;
   const flush = (): void => {
@@ -41,8 +41,8 @@ export function pipeWriter({ local, transfer, later }: PipeParts): PipeWriter {
   };
 }
 
-export function pipeReader(parts: PipeParts, onBytes: PipeListener): PipeReader {
-  const { local, transfer, later } = parts;
+export function pipeReader(dependencies: PipeDependencies, onBytes: PipeListener): PipeReader {
+  const { local, transfer, later } = dependencies;
   let isPaused = false;
   const drain = (): void => {
     while (!isPaused && local.unreadBytes > 0) isPaused = !onBytes(local.read(READ_BYTES_MAX));

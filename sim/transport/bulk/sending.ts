@@ -7,8 +7,8 @@ import type { CodecPolicy } from '../../../src/ports/transport.ts';
 import { assert } from '../../../src/util/assert.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 import type { SimContentCache } from './content-cache.ts';
+import type { EncryptionStamp, SimEncryptor } from './encryption.ts';
 import type { ByteChunk, ChunkName, PageChunk } from './frame.ts';
-import type { Seal, SimSealer } from './seal.ts';
 
 /** The value mirrors the native `kChunkFrameOverhead`. */
 const OVERHEAD_BYTES = 48 + 4096 * 8;
@@ -24,7 +24,7 @@ export interface TransferObserver {
   begins(name: ChunkName): void;
   /** `contents` holds each page's fingerprint at the time it was read. */
   built(name: ChunkName, seq: number, pages: readonly number[], contents: readonly number[]): void;
-  landed(name: ChunkName, seq: number, page: number, content: number): void;
+  onWritten(name: ChunkName, seq: number, page: number, content: number): void;
   /** The receiver lacks the page's base or content. */
   refused(name: ChunkName, seq: number, page: number): void;
   released(name: ChunkName, seq: number): void;
@@ -67,8 +67,8 @@ export interface Staged {
   readonly tuning: number;
   stream: number;
   /** Null until the chunk is first sent, and on a link without keys. */
-  seal: Seal | null;
-  sealer: SimSealer | null;
+  stamp: EncryptionStamp | null;
+  encryptor: SimEncryptor | null;
 }
 
 export interface Pulled {
@@ -109,7 +109,7 @@ export abstract class Sending {
     const frame = this.build(seq);
     this.core.built(seq, frame.length);
     const { tuning } = this.host;
-    const staged: Staged = { seq, frame, stream, tuning, seal: null, sealer: null };
+    const staged: Staged = { seq, frame, stream, tuning, stamp: null, encryptor: null };
     this.#staged.set(seq, staged);
     this.wireBytes += frame.length;
     return { staged, reinjected: false };
@@ -120,7 +120,7 @@ export abstract class Sending {
     if (this.failed) return true;
     const released = this.core.acked(ack.cumulative, ack.creditBytes, ack.written);
     if (released === null) return false;
-    this.told(ack.refused);
+    this.onRefusalCount(ack.refused);
     for (const seq of released) {
       const staged = this.#staged.get(seq);
       if (staged !== undefined) this.host.acked(staged.stream, staged.tuning);
@@ -148,16 +148,16 @@ export abstract class Sending {
     if (this.failed) return;
     this.failed = true;
     this.#staged.clear();
-    this.host.later(() => this.tellFailed(error));
+    this.host.later(() => this.reportFailure(error));
   }
 
   protected abstract hasWork(): boolean;
   protected abstract build(seq: number): Uint8Array;
   /** Called with the total number of refused pages that an acknowledgement reports. */
-  protected abstract told(refusals: number): void;
+  protected abstract onRefusalCount(refusals: number): void;
   protected abstract released(seq: number): void;
   protected abstract advanced(): void;
-  protected abstract tellFailed(error: DwcpError): void;
+  protected abstract reportFailure(error: DwcpError): void;
 
   #reinject(seq: number, stream: number): Pulled {
     const staged = this.#staged.get(seq);

@@ -11,13 +11,13 @@ import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { Protocol } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { StateFacade } from '../sync/state/facade.ts';
-import { RunningNode, type RunningOptions, type RunningParts } from './running-node.ts';
+import { type RunningDependencies, RunningNode, type RunningOptions } from './running-node.ts';
 import type { SpawnedNode } from './spawn.ts';
 import { PROTOCOLS } from './spawn.ts';
 
 export type AssemblyOptions = RunningOptions & Pick<StartNodeOptions, 'actors' | 'resumeGraceMs'>;
 
-export interface AssemblyParts {
+export interface AssemblyDependencies {
   readonly host: ActorHost;
   readonly stateStore: StateStore;
   readonly linkSamples: LinkSamples;
@@ -27,27 +27,31 @@ export class NodeAssembly {
   /** Pass these to `spawnNode`. */
   readonly protocols: readonly Protocol[];
   readonly #options: AssemblyOptions;
-  readonly #parts: AssemblyParts;
+  readonly #dependencies: AssemblyDependencies;
   readonly #state: StateFacade;
   readonly #flags: NodeFlags;
   readonly #embedder: EmbedderServices;
 
   /** Throws if the definition of an embedder's actor is invalid. */
-  constructor(options: AssemblyOptions, parts: AssemblyParts) {
+  constructor(options: AssemblyOptions, dependencies: AssemblyDependencies) {
     this.#options = options;
-    this.#parts = parts;
-    this.#state = new StateFacade(parts.stateStore);
+    this.#dependencies = dependencies;
+    this.#state = new StateFacade(dependencies.stateStore);
     this.#flags = new NodeFlags(options.id);
     this.#embedder = new EmbedderServices(options);
-    const own = [this.#flags.protocol, this.#state.protocol, ...this.#embedder.protocols];
-    this.protocols = [...PROTOCOLS, ...own];
+    const localProtocols = [
+      this.#flags.protocol,
+      this.#state.protocol,
+      ...this.#embedder.protocols,
+    ];
+    this.protocols = [...PROTOCOLS, ...localProtocols];
   }
 
-  start(node: SpawnedNode, parts: RunningParts): RunningNode {
-    const forecasts = new LinkForecasts(node.view, this.#parts.linkSamples);
-    this.#parts.host.spawn(forecastActor(forecasts));
+  start(node: SpawnedNode, dependencies: RunningDependencies): RunningNode {
+    const forecasts = new LinkForecasts(node.view, this.#dependencies.linkSamples);
+    this.#dependencies.host.spawn(forecastActor(forecasts));
     const facades = { state: this.#state, flags: this.#flags, embedder: this.#embedder, forecasts };
-    return new RunningNode(this.#options, node, { ...parts, ...facades });
+    return new RunningNode(this.#options, node, { ...dependencies, ...facades });
   }
 
   /** Makes VMs wait to come to this host, until the returned function is called. */
@@ -57,7 +61,7 @@ export class NodeAssembly {
 
   /** Stops the actors, and waits for the state store's pending writes. */
   async close(): Promise<void> {
-    await shutDown(this.#parts.host);
+    await shutDown(this.#dependencies.host);
     await this.#state.close();
   }
 }

@@ -33,26 +33,26 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
-import { accept, listOf } from '../../util/input/form.ts';
 import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';
-import { notNow } from '../calls.ts';
+import { listOf, validateInput } from '../../util/input/validator.ts';
+import { agentUnavailableError } from '../calls.ts';
 import type { ChangesMessage } from '../consensus/changes.ts';
 import { acceptSpec } from '../definitions/definition.ts';
-import { acceptChange } from '../era/motions.ts';
+import { acceptChange } from '../era/proposals.ts';
 import type { ActorRef } from '../host/system.ts';
 import { type MigrationIds, newMigrationId } from '../ids.ts';
-import { contradictoryChoice } from '../node/custody/claim-errors.ts';
+import { contradictoryChoiceError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { acceptGuestName, acceptMigrateOptions } from '../options/accept.ts';
-import type { PlacementNews } from '../placement/placement.ts';
+import type { PlacementActorMessage } from '../placement/placement.ts';
 import { parseRules } from '../placement/rules-json.ts';
 import { goalSchema } from '../placement/schemas.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
-import { checked } from '../schemas.ts';
-import type { ShutdownNews } from '../vms/host-shutdown.ts';
+import { validate } from '../schemas.ts';
+import type { ShutdownMessage } from '../vms/host-shutdown.ts';
 import type { SpawnedVms } from '../vms/spawn.ts';
 
-export interface CommandParts {
+export interface CommandDependencies {
   readonly self: string;
   readonly random: Random;
   readonly actor: ActorRef<NodeMessage>;
@@ -62,10 +62,10 @@ export interface CommandParts {
 }
 
 export class NodeCommands {
-  readonly #parts: CommandParts;
+  readonly #dependencies: CommandDependencies;
 
-  constructor(parts: CommandParts) {
-    this.#parts = parts;
+  constructor(dependencies: CommandDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Stores the VM's definition in the cluster, or removes it if `spec` is null. */
@@ -75,74 +75,86 @@ export class NodeCommands {
     done: Completion<void>,
     options: DefineOptions = {},
   ): void {
-    const { known } = this.#parts.vms;
+    const { knowledge } = this.#dependencies.vms;
     const autostart = spec !== null && options.autostart === true;
     const accepted = (): VmSpec | null => {
       const checked = spec === null ? null : acceptSpec(spec);
       if (checked?.kind === 'qemu') refuseMisspelled(checked.args);
       return checked;
     };
-    this.#run(() => new Define(vmName(vm), accepted(), known, autostart), done);
+    this.#run(() => new Define(vmName(vm), accepted(), knowledge, autostart), done);
   }
 
   definitions(done: Completion<readonly DefinedVm[]>): void {
-    this.#parts.vms.listings.vms(done);
+    this.#dependencies.vms.listings.vms(done);
   }
 
   adoptDomain(options: DomainOptions, done: Completion<void>): void {
     this.#run(() => {
       vmName(options.name);
-      accept(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
-      return new AdoptDomain(options, this.#parts.vms.known);
+      validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+      return new AdoptDomain(options, this.#dependencies.vms.knowledge);
     }, done);
   }
 
   localDomains(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
-    this.#parts.vms.domains.names(which, done);
+    this.#dependencies.vms.domains.names(which, done);
   }
 
   objectionToDomain(vm: string): DwcpError | null {
-    return this.#parts.vms.domains.objectionTo(vm);
+    return this.#dependencies.vms.domains.objectionTo(vm);
   }
 
   hookProblem(): DwcpError | null {
-    return this.#parts.vms.domains.hookProblem;
+    return this.#dependencies.vms.domains.hookProblem;
   }
 
   domains(done: Completion<readonly DefinedDomain[]>): void {
-    this.#parts.vms.listings.domains(done);
+    this.#dependencies.vms.listings.domains(done);
   }
 
   domainSummaries(done: Completion<readonly DomainSummary[]>): void {
-    this.#parts.vms.listings.domainSummaries(done);
+    this.#dependencies.vms.listings.domainSummaries(done);
   }
 
   /** Stops managing a VM, which keeps running. A domain loses its definition in the log too. */
   release(vm: string, done: Completion<void>): void {
-    const { actor, vms } = this.#parts;
-    if (vms.known.domains.get(vm) !== null) return vms.run(new ReleaseDomain(vm, vms.known), done);
+    const { actor, vms } = this.#dependencies;
+    if (vms.knowledge.domains.get(vm) !== null)
+      return vms.run(new ReleaseDomain(vm, vms.knowledge), done);
     this.#tell<NodeMessage>(actor, done, () => ({ type: 'release', guestName: vm, done }));
   }
 
   start(vm: string, options: { readonly host?: string }, done: Completion<VmPlace>): void {
-    this.#run(() => new Start(vmName(vm), options.host ?? undefined, this.#parts.vms.known), done);
+    this.#run(
+      () => new Start(vmName(vm), options.host ?? undefined, this.#dependencies.vms.knowledge),
+      done,
+    );
   }
 
   stop(vm: string, options: StopOptions, done: Completion<VmPlace>): void {
     const { force = false, alreadyOff = false } = options;
-    this.#run(() => new Stop(vmName(vm), { force, alreadyOff }, this.#parts.vms.known), done);
+    this.#run(
+      () => new Stop(vmName(vm), { force, alreadyOff }, this.#dependencies.vms.knowledge),
+      done,
+    );
   }
 
-  claim(vm: string, operator: string, terms: ClaimTerms, done: Completion<ClaimReceipt>): void {
-    const { from, discardCopy, resumeCopy } = terms;
-    if (discardCopy && resumeCopy) return done(failed(contradictoryChoice()));
-    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+  claim(
+    vm: string,
+    operator: string,
+    parameters: ClaimTerms,
+    done: Completion<ClaimReceipt>,
+  ): void {
+    const { from, discardCopy, resumeCopy } = parameters;
+    if (discardCopy && resumeCopy) return done(failed(contradictoryChoiceError()));
+    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'claim',
       done,
       guestName: acceptGuestName(vm),
-      operator: accept(operatorName, 'the name of an operator', operator),
-      terms: {
-        from: from === undefined ? from : accept(nodeId, 'the host', from),
+      operator: validateInput(operatorName, 'the name of an operator', operator),
+      parameters: {
+        from: from === undefined ? from : validateInput(nodeId, 'the host', from),
         discardCopy,
         resumeCopy,
       },
@@ -157,21 +169,21 @@ export class NodeCommands {
     if (!accepted.ok) return done(accepted);
     const { name, parsed } = accepted.value;
     const isEmpty = JSON.stringify(parsed) === JSON.stringify(NO_RULES);
-    this.#parts.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
+    this.#dependencies.placement.rules.change(name, () => succeeded(isEmpty ? null : parsed), done);
   }
 
   /** Closes the host for maintenance, or opens it again. */
   setDrained(host: string, isDrained: boolean, done: Completion<void>): void {
-    const name = outcomeOf(() => accept(nodeId, 'the host', host));
+    const name = outcomeOf(() => validateInput(nodeId, 'the host', host));
     if (!name.ok) return done(name);
-    this.#parts.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
+    this.#dependencies.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
   }
 
   prepareShutdown(
     { isPowerOff = false }: ShutdownOptions,
     done: Completion<ShutdownProgress>,
   ): void {
-    this.#tell<ShutdownNews>(this.#parts.vms.shutdown, done, () => ({
+    this.#tell<ShutdownMessage>(this.#dependencies.vms.shutdown, done, () => ({
       type: 'prepare',
       isPowerOff,
       done,
@@ -180,25 +192,28 @@ export class NodeCommands {
 
   /** Asks every host for its resources and its VMs. */
   survey(done: Completion<Cluster>): void {
-    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({ type: 'survey', done }));
+    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
+      type: 'survey',
+      done,
+    }));
   }
 
   proposePlan(goal: PlanGoal, done: Completion<Plan>): void {
     const hint = 'See the options of a plan with: dwcp evacuate --help';
-    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
-      return { type: 'propose', goal: checked(goalSchema, goal, 'the goal', hint), done };
+    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
+      return { type: 'propose', goal: validate(goalSchema, goal, 'the goal', hint), done };
     });
   }
 
   runPlan(planId: string, operator: string, done: Completion<Plan>): void {
-    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => {
-      const name = accept(operatorName, 'the operator', operator);
+    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => {
+      const name = validateInput(operatorName, 'the operator', operator);
       return { type: 'run', planId, operator: name, done };
     });
   }
 
   cutoverPlan(planId: string, done: Completion<Plan>): void {
-    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
       type: 'cutover',
       planId,
       done,
@@ -206,7 +221,7 @@ export class NodeCommands {
   }
 
   stopPlan(planId: string, done: Completion<Plan>): void {
-    this.#tell<PlacementNews>(this.#parts.placement.actor, done, () => ({
+    this.#tell<PlacementActorMessage>(this.#dependencies.placement.actor, done, () => ({
       type: 'stop',
       planId,
       done,
@@ -214,7 +229,7 @@ export class NodeCommands {
   }
 
   plans(): readonly Plan[] {
-    return this.#parts.placement.plans.shown();
+    return this.#dependencies.placement.plans.displayedPlans();
   }
 
   /**
@@ -225,9 +240,9 @@ export class NodeCommands {
     vm: string,
     options: MigrateOptions,
     done: Completion<MigrationReceipt>,
-    ids: MigrationIds = newMigrationId(this.#parts.random),
+    ids: MigrationIds = newMigrationId(this.#dependencies.random),
   ): string {
-    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'migrate',
       ...ids,
       mayWait: true,
@@ -239,11 +254,15 @@ export class NodeCommands {
   }
 
   cancel(migrationId: string, done: Completion<void>): void {
-    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({ type: 'cancel', migrationId, done }));
+    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
+      type: 'cancel',
+      migrationId,
+      done,
+    }));
   }
 
   cutover(migrationId: string, done: Completion<void>): void {
-    this.#tell<NodeMessage>(this.#parts.actor, done, () => ({
+    this.#tell<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'cutover',
       migrationId,
       done,
@@ -252,21 +271,21 @@ export class NodeCommands {
 
   /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
   changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
-    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
+    this.#tell<ChangesMessage>(this.#dependencies.changes, done, () => {
       return { type: 'change', change: acceptChange(change), done };
     });
   }
 
   joinGroup(address: HostPort, done: Completion<readonly GroupMember[]>): void {
-    this.#tell<ChangesMessage>(this.#parts.changes, done, () => {
-      return { type: 'join', address: accept(addressForm, 'the address', address), done };
+    this.#tell<ChangesMessage>(this.#dependencies.changes, done, () => {
+      return { type: 'join', address: validateInput(addressForm, 'the address', address), done };
     });
   }
 
   /** Runs the VM operation that `core` creates. If `core` throws for bad input, `done` fails. */
   #run<T>(core: () => VmCore<T>, done: Completion<T>): void {
     const accepted = outcomeOf(core);
-    if (accepted.ok) this.#parts.vms.run(accepted.value, done);
+    if (accepted.ok) this.#dependencies.vms.run(accepted.value, done);
     else done(accepted);
   }
 
@@ -277,10 +296,11 @@ export class NodeCommands {
   #tell<M>(actor: ActorRef<M>, done: Completion<never>, message: () => M): void {
     const accepted = outcomeOf(message);
     if (!accepted.ok) return done(accepted);
-    if (actor.tell(accepted.value) !== 'accepted') done(failed(notNow(this.#parts.self)));
+    if (actor.tell(accepted.value) !== 'accepted')
+      done(failed(agentUnavailableError(this.#dependencies.self)));
   }
 }
 
 function vmName(vm: string): string {
-  return accept(guestName, 'the name of a VM', vm);
+  return validateInput(guestName, 'the name of a VM', vm);
 }

@@ -17,7 +17,7 @@ import type { SpawnedNode, SpawnNodeOptions } from './spawn.ts';
 type Host = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
 
 /** Any one of them leads to the others. */
-const PEERS_KEPT = 16;
+const STORED_PEERS_MAX = 16;
 
 const schema = z.object({
   dataDir: z.string(),
@@ -26,29 +26,29 @@ const schema = z.object({
 });
 
 /** The options that keep a host from founding a second cluster. A stored cluster overrides them. */
-export async function joinInstead(
+export async function optionsToJoinFormerPeers(
   options: StartNodeOptions,
 ): Promise<Pick<SpawnNodeOptions, 'group' | 'formerPeers'>> {
-  const formerPeers = foundsAlone(options) ? await formerPeersOf(options) : null;
+  const formerPeers = bootstrapsAlone(options) ? await formerPeersOf(options) : null;
   return formerPeers === null
     ? {}
     : { formerPeers, group: { ...options.group, voters: [], join: true } };
 }
 
-export function rememberPeers(options: StartNodeOptions, { log, peers }: SpawnedNode): void {
-  if (!foundsAlone(options)) return;
+export function storePeers(options: StartNodeOptions, { log, peers }: SpawnedNode): void {
+  if (!bootstrapsAlone(options)) return;
   const stored = ifPresent(readPeers(options));
   const isOwn = stored?.hasPeers === true && stored.dataDir === resolve(options.dataDir);
-  let kept = isOwn ? JSON.stringify(stored.peers) : null;
+  let storedJson = isOwn ? JSON.stringify(stored.peers) : null;
   const keep = (): void => {
     const { hosts } = log.machine;
     if (hosts.list().length < 2) return;
     const members = peers
       .list()
       .filter(({ id }) => hosts.has(id))
-      .slice(0, PEERS_KEPT);
-    if (JSON.stringify(members) === kept) return;
-    kept = JSON.stringify(members);
+      .slice(0, STORED_PEERS_MAX);
+    if (JSON.stringify(members) === storedJson) return;
+    storedJson = JSON.stringify(members);
     const written = outcomeOf(() => write(options, true, members));
     if (written.ok) return;
     const risk =
@@ -84,22 +84,22 @@ export async function formerPeersOf(
     : null;
 }
 
-function foundsAlone(options: StartNodeOptions): boolean {
+function bootstrapsAlone(options: StartNodeOptions): boolean {
   const voters = votersOf(options);
   return voters.length === 1 && voters[0] === options.id;
 }
 
 function readPeers(host: Host): RecordRead<z.infer<typeof schema>> {
-  return readRecordFile(HOST_RECORDS, fileOf(host), (text) => schema.parse(JSON.parse(text)));
+  return readRecordFile(HOST_RECORDS, peersFileOf(host), (text) => schema.parse(JSON.parse(text)));
 }
 
 function write(host: Host, hasPeers: boolean, peers: readonly PeerAddress[]): void {
   replaceFile(
-    fileOf(host),
+    peersFileOf(host),
     `${JSON.stringify({ dataDir: resolve(host.dataDir), hasPeers, peers })}\n`,
   );
 }
 
-function fileOf({ identity }: Host): string {
+function peersFileOf({ identity }: Host): string {
   return `${identity.certFile}.peers`;
 }

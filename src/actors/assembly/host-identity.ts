@@ -6,7 +6,7 @@ import type { Renewal } from '../../identity/online/renewal.ts';
 import { watchRevoked } from '../../identity/revocation-watch.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { NodeView } from '../view/view.ts';
-import { endingTogether } from './shared-cgroup.ts';
+import { sharedCgroupWarnings } from './shared-cgroup.ts';
 
 const WARN_EVERY_MS = 86_400_000;
 
@@ -31,7 +31,7 @@ export class IdentityOnDisk implements HostIdentity {
     return [
       ...expiringSoon(this.#credentials),
       ...(this.#renewal?.warnings() ?? []),
-      ...endingTogether(this.#sharedGroup()),
+      ...sharedCgroupWarnings(this.#sharedGroup()),
     ];
   }
 

@@ -1,8 +1,8 @@
 /** Turns the node's options into those of its links. */
 import { type LinkModeRules, NODE_DEFAULTS, type PeerAddress } from '../../api.ts';
+import { MODE_THRESHOLDS } from '../../protocols/link/mode-classifier.ts';
 import { MODE_LIMITS } from '../../protocols/link/mode-governor.ts';
-import { MODE_THRESHOLDS } from '../../protocols/link/mode-judge.ts';
-import { encryptionPolicy } from '../link/seal.ts';
+import { encryptionPolicy } from '../link/encryption.ts';
 import type { ModeRules, PeerOptions, spawnLinks } from '../link/spawn.ts';
 import type { PeerBook } from '../membership/peers.ts';
 import type { SpawnNodeOptions } from './spawn.ts';
@@ -21,7 +21,7 @@ export function linksOptions(
     bulk,
     random,
     log,
-    peers: book.opened().map((peer) => linkTo(options, peer)),
+    peers: book.opened().map((peer) => peerOptionsFor(options, peer)),
     controlListen: listen,
     bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
     streams: options.streams ?? NODE_DEFAULTS.streams,
@@ -34,13 +34,13 @@ export function linksOptions(
   };
 }
 
-export function linkTo(options: SpawnNodeOptions, peer: PeerAddress): PeerOptions {
+export function peerOptionsFor(options: SpawnNodeOptions, peer: PeerAddress): PeerOptions {
   const { id, host, port } = peer;
-  return { id, address: { host, port }, sealing: encryptionPolicy(options, peer) };
+  return { id, address: { host, port }, encryptionPolicy: encryptionPolicy(options, peer) };
 }
 
-function rulesOf(said: Partial<LinkModeRules> = {}): ModeRules {
-  const { nearMs, farMs, ...rest } = said;
+function rulesOf(overrides: Partial<LinkModeRules> = {}): ModeRules {
+  const { nearMs, farMs, ...rest } = overrides;
   return {
     ...MODE_THRESHOLDS,
     ...MODE_LIMITS,

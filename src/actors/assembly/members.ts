@@ -4,7 +4,7 @@ import type { NodeView } from '../view/view.ts';
 
 const VERSIONS = new Intl.Collator('en', { numeric: true });
 
-export function withRecord(
+export function withHostRecord(
   member: GroupMember,
   view: Pick<NodeView, 'recordOf' | 'links'>,
   self: string,
@@ -16,7 +16,12 @@ export function withRecord(
     const health = view.links.has(member.host) ? 'alive' : member.health;
     return { ...member, record, health, isOlder: true };
   }
-  const [theirs, ours] = [record, view.recordOf(self)].map((each) => each?.versions['dwcp']);
-  const isOlder = theirs !== undefined && ours !== undefined && VERSIONS.compare(theirs, ours) < 0;
+  const [memberVersion, localVersion] = [record, view.recordOf(self)].map(
+    (each) => each?.versions['dwcp'],
+  );
+  const isOlder =
+    memberVersion !== undefined &&
+    localVersion !== undefined &&
+    VERSIONS.compare(memberVersion, localVersion) < 0;
   return { ...member, record, ...(isOlder && { isOlder }) };
 }

@@ -12,19 +12,19 @@ import {
   type CallOptions,
   checkSignal,
   type OpenCalls,
-  whenGivenUp,
+  onAbortOrTimeout,
 } from '../../util/open-calls.ts';
 import { newMigrationId } from '../ids.ts';
 import type { SpawnedNode } from './spawn.ts';
 
-interface SessionParts {
+interface SessionDependencies {
   readonly node: SpawnedNode;
   readonly calls: OpenCalls;
   readonly random: Random;
 }
 
 export function startMigration(
-  { node: { view, commands }, calls, random }: SessionParts,
+  { node: { view, commands }, calls, random }: SessionDependencies,
   guestName: string,
   { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
 ): MigrationSession {
@@ -36,9 +36,9 @@ export function startMigration(
   };
   const cutover = (): Promise<void> =>
     calls.begin((answer) => commands.cutover(migrationId, answer));
-  const move = (): Promise<MigrationReceipt> =>
+  const migrate = (): Promise<MigrationReceipt> =>
     calls.begin((answer) => commands.migrate(guestName, options, answer, ids));
-  const done = cancelled(move, { signal, timeoutMs }, cancel);
+  const done = runCancellable(migrate, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.
   done.catch(() => view.complete(migrationId));
@@ -49,20 +49,20 @@ export function startMigration(
  * Runs a migration, and cancels it if the caller's signal aborts or its timeout expires. The
  * migration's real outcome is still returned, because the cancellation may come too late.
  */
-async function cancelled<T>(
-  move: () => Promise<T>,
+async function runCancellable<T>(
+  migrate: () => Promise<T>,
   options: CallOptions,
   cancel: () => void,
 ): Promise<T> {
   checkSignal(options);
-  const moved = move();
+  const migration = migrate();
   let reason: DwcpError | null = null;
-  const stopWaiting = whenGivenUp(options, (error) => {
+  const stopWaiting = onAbortOrTimeout(options, (error) => {
     reason = error;
     cancel();
   });
   try {
-    return await moved;
+    return await migration;
   } catch (error) {
     const isOurs = error instanceof DwcpError && error.code === 'ERR_DWCP_CANCELLED';
     throw isOurs ? (reason ?? error) : error;

@@ -9,12 +9,12 @@ import type {
   PlanGoal,
   VmRules,
 } from '../../ports/placement.ts';
+import { PlacementChecker } from '../../protocols/placement/checker.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
-import { Judge } from '../../protocols/placement/judge.ts';
-import { verdicts } from '../../protocols/placement/verdicts.ts';
-import { unknownVm } from '../../protocols/vms/errors.ts';
-import { accept } from '../../util/input/form.ts';
+import { rankHosts } from '../../protocols/placement/verdicts.ts';
+import { unknownVmError } from '../../protocols/vms/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
@@ -50,20 +50,22 @@ export class PlacementFacade implements Placement {
 
   async explain(vm: string): Promise<readonly HostVerdict[]> {
     const cluster = await this.#survey();
-    const judge = new Judge(cluster);
-    const index = judge.vm(vm);
-    if (index === undefined) throw unknownVm(vm, cluster.silent);
-    return verdicts(index, judge, cluster);
+    const checker = new PlacementChecker(cluster);
+    const index = checker.vm(vm);
+    if (index === undefined) throw unknownVmError(vm, cluster.unresponsiveHosts);
+    return rankHosts(index, checker, cluster);
   }
 
   async moves(): Promise<GroupMoves> {
-    const { hosts, silent } = await this.#survey();
-    const moves = hosts.flatMap((host) => host.moves).map(({ profile: _, ...move }) => move);
-    return { moves: moves.sort((a, b) => b.ageMs - a.ageMs), silent };
+    const { hosts, unresponsiveHosts } = await this.#survey();
+    const migrations = hosts
+      .flatMap((host) => host.moves)
+      .map(({ profile: _, ...migration }) => migration);
+    return { moves: migrations.sort((a, b) => b.ageMs - a.ageMs), silent: unresponsiveHosts };
   }
 
   attribute(migrationId: string, operator: string): void {
-    const name = accept(operatorName, 'the operator', operator);
+    const name = validateInput(operatorName, 'the operator', operator);
     this.#placement.history.attribute(migrationId, { operator: name, planId: null });
   }
 

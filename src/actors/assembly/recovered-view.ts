@@ -3,34 +3,42 @@
  * in their first turns, and a program that looked before then would take its VMs for gone.
  */
 import type { Clock } from '../../ports/clock.ts';
-import { askedId } from '../ids.ts';
+import { migrationIdOfAttempt } from '../ids.ts';
 import type { Recovery } from '../node/recovery.ts';
 import { NodeView } from '../view/view.ts';
 
-const LOOK_EVERY_US = 1_000;
+const POLL_INTERVAL_US = 1_000;
 /** The wait needs a bound, because a recovered VM that ends at once is never listed. */
-const LOOKS_MAX = 200;
+const POLLS_MAX = 200;
 
-export function recoveredView({ silent, guests, incoming, arrivals, fences }: Recovery): NodeView {
+export function recoveredView({
+  unresponsive,
+  guests,
+  incoming,
+  arrivals,
+  frozenMigrations,
+}: Recovery): NodeView {
   const view = new NodeView();
-  for (const { reference } of silent) view.silent.set(reference.name, reference.pid);
+  for (const { reference } of unresponsive) view.silent.set(reference.name, reference.pid);
   const migrations = [
     ...incoming.map(({ record }) => record.terms),
-    ...[...arrivals, ...fences].map(({ record }) => record),
+    ...[...arrivals, ...frozenMigrations].map(({ record }) => record),
   ];
   view.isRecoveryListed = () =>
     guests.every(({ guest }) => view.guests.has(guest.reference.name)) &&
-    migrations.every(({ migrationId }) => view.migrations.has(askedId(migrationId)));
+    migrations.every(({ migrationId }) => view.migrations.has(migrationIdOfAttempt(migrationId)));
   return view;
 }
 
 /** Calls `done` once the view lists what was recovered, and inside this call if it does already. */
-export function whenListed(
+export function whenRecoveryListed(
   view: NodeView,
   clock: Clock,
   done: () => void,
-  looks: number = 0,
+  polls: number = 0,
 ): void {
-  if (view.isRecoveryListed() || looks === LOOKS_MAX) return done();
-  clock.setTimer(clock.nowUs() + LOOK_EVERY_US, () => whenListed(view, clock, done, looks + 1));
+  if (view.isRecoveryListed() || polls === POLLS_MAX) return done();
+  clock.setTimer(clock.nowUs() + POLL_INTERVAL_US, () =>
+    whenRecoveryListed(view, clock, done, polls + 1),
+  );
 }

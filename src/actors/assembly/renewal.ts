@@ -4,7 +4,7 @@ import type { Credentials } from '../../identity/credentials.ts';
 import type { Renewal } from '../../identity/online/renewal.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';
 
 const CATCH_UP_WITHIN_MS = 10_000;
@@ -33,12 +33,12 @@ export async function loadRenewal(
       peers: () => peers.list(),
       isMember: async (host) => {
         // A copy of the log that lags could still have a removed host, or lack a new one.
-        await promised<OwnershipAnswer>((done) =>
+        await toPromise<OwnershipAnswer>((done) =>
           ownership.propose({ type: 'barrier', host: id }, CATCH_UP_WITHIN_MS, done),
         );
         return log.machine.hosts.get(host) !== null;
       },
-      isByzantine: () => log.machine.charter.era.engine === 'pbft',
+      isByzantine: () => log.machine.eraVoting.era.engine === 'pbft',
       reload,
       log: (level, message) => logger?.[level](message),
     });

@@ -42,11 +42,11 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { missedRecovery } from '../../protocols/recovery/record.ts';
 import { unfinishedStops, waitingVms } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { type CallOptions, type CallWatcher, OpenCalls } from '../../util/open-calls.ts';
 import { complete } from '../../util/promised.ts';
-import { notNow } from '../calls.ts';
-import { guarded } from '../embedder/guarded.ts';
+import { agentUnavailableError } from '../calls.ts';
+import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import { newMigrationId } from '../ids.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
@@ -69,7 +69,7 @@ import type { SpawnedNode } from './spawn.ts';
 import { domainsFacade, VmsFacade } from './vms-facade.ts';
 
 /** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
-const READY_LOOK_MS = 100;
+const READY_POLL_MS = 100;
 
 export type RunningOptions = Pick<
   StartNodeOptions,
@@ -77,7 +77,7 @@ export type RunningOptions = Pick<
 >;
 
 /** What differs between a real and a simulated node. */
-export interface RunningParts {
+export interface RunningDependencies {
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly identity: HostIdentity;
@@ -117,35 +117,39 @@ export class RunningNode implements DwcpNode {
   readonly events$: Observable<NodeEvent>;
   readonly #options: RunningOptions;
   readonly #node: SpawnedNode;
-  readonly #parts: RunningParts & Facades;
+  readonly #dependencies: RunningDependencies & Facades;
   readonly #calls: OpenCalls;
   #stopped: Promise<void> | null = null;
 
-  constructor(options: RunningOptions, node: SpawnedNode, parts: RunningParts & Facades) {
-    this.#calls = new OpenCalls(parts.callWatcher);
-    this.state = parts.state;
+  constructor(
+    options: RunningOptions,
+    node: SpawnedNode,
+    dependencies: RunningDependencies & Facades,
+  ) {
+    this.#calls = new OpenCalls(dependencies.callWatcher);
+    this.state = dependencies.state;
     this.id = options.id;
     this.address = node.ports;
-    this.placement = new PlacementFacade(node, parts.forecasts, this.#calls);
+    this.placement = new PlacementFacade(node, dependencies.forecasts, this.#calls);
     this.maintenance = maintenanceFacade(node.commands, this.#calls);
     offerAdminChannel(this, node.vms, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
-    this.events$ = guarded(node.view.events$, 'events$', (error) => this.#report(error));
-    this.flags = parts.flags.face(this.#calls);
+    this.events$ = guardObservable(node.view.events$, 'events$', (error) => this.#report(error));
+    this.flags = dependencies.flags.createFacade(this.#calls);
     this.#options = options;
     this.#node = node;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     const onException = (error: DwcpError): void => this.#onException(error);
-    parts.state.onException = onException;
-    const embedder = parts.embedder.start({ node: this, calls: this.#calls, onException });
+    dependencies.state.onException = onException;
+    const embedder = dependencies.embedder.start({ node: this, calls: this.#calls, onException });
     this.actor = embedder.actor;
     this.eachVm = embedder.eachVm;
     this.documents = embedder.documents;
     this.elect = embedder.elect;
     this.streams = embedder.streams;
-    this.recovery = node.recovery.face(this.#calls, this.documents);
+    this.recovery = node.recovery.createFacade(this.#calls, this.documents);
     node.ownership.onChange((vm, now) => {
       const owner = now === null ? null : vmOwner(now);
       node.view.events$.next({ type: 'owner', vm, owner });
@@ -159,16 +163,16 @@ export class RunningNode implements DwcpNode {
       view.links.has(id) || view.problems.has(id) || view.unhealthy.get(id) === 'dead';
     const isReady = (): boolean =>
       ownership.group().leader !== null && this.#options.peers.every(isTried);
-    const looking = new Subscription();
+    const polling = new Subscription();
     const ready = this.#calls.begin<void>((done) => {
-      const news = merge(interval(READY_LOOK_MS), view.events$).pipe(startWith(null));
-      looking.add(news.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))));
+      const triggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
+      polling.add(triggers.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))));
     }, options);
-    return ready.finally(() => looking.unsubscribe());
+    return ready.finally(() => polling.unsubscribe());
   }
 
   adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
-    const handle = this.#parts.substituteGuest?.(guest) ?? guest;
+    const handle = this.#dependencies.substituteGuest?.(guest) ?? guest;
     if ('domain' in handle) {
       const adopt = (done: Completion<void>) =>
         this.#node.commands.adoptDomain(handle.domain, done);
@@ -223,16 +227,16 @@ export class RunningNode implements DwcpNode {
   warnings(): readonly string[] {
     const { vms, view } = this.#node;
     return [
-      ...this.#parts.identity.warnings(),
+      ...this.#dependencies.identity.warnings(),
       ...view.fenceWarnings.values(),
-      ...unfinishedStops(vms.known),
-      ...this.#parts.embedder.warnings(),
+      ...unfinishedStops(vms.knowledge),
+      ...this.#dependencies.embedder.warnings(),
     ];
   }
 
   waitingVms(): readonly WaitingVm[] {
     const { vms, view, log } = this.#node;
-    return log.hasCaughtUp ? waitingVms(vms.known, view.restartObstacles) : [];
+    return log.hasCaughtUp ? waitingVms(vms.knowledge, view.restartObstacles) : [];
   }
 
   hostProblems(): readonly string[] {
@@ -248,15 +252,15 @@ export class RunningNode implements DwcpNode {
   }
 
   expiries(): readonly Expiry[] {
-    return this.#parts.identity.expiries();
+    return this.#dependencies.identity.expiries();
   }
 
   contentCache(): ContentCacheCounters | null {
-    return this.#parts.bulk.contentCache();
+    return this.#dependencies.bulk.contentCache();
   }
 
   engineLockMs(): number {
-    return this.#parts.bulk.lockHeldMs?.() ?? 0;
+    return this.#dependencies.bulk.lockHeldMs?.() ?? 0;
   }
 
   owners(): readonly VmOwner[] {
@@ -264,9 +268,15 @@ export class RunningNode implements DwcpNode {
   }
 
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
-    const parts = { node: this.#node, calls: this.#calls, random: this.#parts.random };
-    const session = startMigration(parts, guestName, options);
-    const progress$ = guarded(session.progress$, 'progress$', (error) => this.#onException(error));
+    const dependencies = {
+      node: this.#node,
+      calls: this.#calls,
+      random: this.#dependencies.random,
+    };
+    const session = startMigration(dependencies, guestName, options);
+    const progress$ = guardObservable(session.progress$, 'progress$', (error) =>
+      this.#onException(error),
+    );
     return { ...session, progress$ };
   }
 
@@ -277,13 +287,13 @@ export class RunningNode implements DwcpNode {
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
-      id: newMigrationId(this.#parts.random).migrationId,
+      id: newMigrationId(this.#dependencies.random).migrationId,
       guestName: acceptGuestName(guestName),
       options: acceptMigrateOptions(options),
       linkBytesPerSec: this.#node.placement.rates.expected(options.to),
       done,
     });
-    return this.#ask(command, { signal, timeoutMs });
+    return this.#callNodeActor(command, { signal, timeoutMs });
   }
 
   migrations(): readonly MigrationStatus[] {
@@ -313,9 +323,14 @@ export class RunningNode implements DwcpNode {
   }
 
   setLinkMode(peer: string, policy: ModePolicy, options?: CallOptions): Promise<void> {
-    return this.#ask<void>((done) => {
+    return this.#callNodeActor<void>((done) => {
       if (this.#node.peers.list().some(({ id }) => id === peer)) {
-        return { type: 'setLinkMode', peer, policy: accept(linkMode, 'the mode', policy), done };
+        return {
+          type: 'setLinkMode',
+          peer,
+          policy: validateInput(linkMode, 'the mode', policy),
+          done,
+        };
       }
       throw new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no peer "${peer}"`, {
         hint: '"dwcp status" lists the peers of this agent.',
@@ -328,14 +343,14 @@ export class RunningNode implements DwcpNode {
     bytesPerSec: number,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#ask<void>((done) => {
+    return this.#callNodeActor<void>((done) => {
       const accepted = acceptBandwidth(bytesPerSec);
       return { type: 'setMigrationBandwidth', migrationId, bytesPerSec: accepted, done };
     }, options);
   }
 
   reloadIdentity(): void {
-    this.#parts.identity.reload();
+    this.#dependencies.identity.reload();
     this.#node.view.events$.next({ type: 'identity', read: 'all' });
   }
 
@@ -361,13 +376,13 @@ export class RunningNode implements DwcpNode {
   }
 
   async #stop(): Promise<void> {
-    this.#parts.onStopping();
+    this.#dependencies.onStopping();
     const what = `node "${this.id}" was stopped`;
     const hint =
       'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
-    await this.#parts.embedder.stop();
-    await this.#parts.close();
+    await this.#dependencies.embedder.stop();
+    await this.#dependencies.close();
     this.#node.view.close();
   }
 
@@ -379,13 +394,17 @@ export class RunningNode implements DwcpNode {
   #report(error: DwcpError): void {
     const { logger } = this.#options;
     logger?.error({ err: error }, error.message);
-    if (this.#parts.onException !== undefined) this.#parts.onException(error);
+    if (this.#dependencies.onException !== undefined) this.#dependencies.onException(error);
     else if (logger === undefined) process.emitWarning(error);
   }
 
-  #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
+  #callNodeActor<T>(
+    message: (done: Completion<T>) => NodeMessage,
+    options: CallOptions = {},
+  ): Promise<T> {
     return this.#calls.begin<T>((done) => {
-      if (this.#node.actor.tell(message(done)) !== 'accepted') done(failed(notNow(this.id)));
+      if (this.#node.actor.tell(message(done)) !== 'accepted')
+        done(failed(agentUnavailableError(this.id)));
     }, options);
   }
 }

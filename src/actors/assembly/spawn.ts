@@ -18,7 +18,7 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
-import { LARGE_DISKS } from '../../protocols/vmm/disks/terms.ts';
+import { LARGE_DISKS } from '../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
@@ -30,20 +30,20 @@ import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
 import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
 import { membershipProtocol } from '../membership/membership.ts';
+import { OnDemandLinks } from '../membership/on-demand-links.ts';
 import { PeerBook, readPeers } from '../membership/peers.ts';
-import { Reach } from '../membership/reach.ts';
 import { Residence } from '../membership/residence.ts';
 import { EndReports } from '../node/custody/end-reports.ts';
-import { OffNotes } from '../node/custody/off-notes.ts';
+import { OffRecords } from '../node/custody/off-records.ts';
 import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
 import type { NodeActorOptions } from '../node/options.ts';
 import { type Hypervisors, type Recovery, recover } from '../node/recovery.ts';
 import { upgrade } from '../node/upgrade.ts';
-import type { PbftParts } from '../pbft/options.ts';
+import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
-import type { Protocol, ProtocolParts } from '../protocols.ts';
+import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { recordsProtocol } from '../sync/records.ts';
@@ -52,8 +52,8 @@ import { Adoption } from '../vms/adoption.ts';
 import { SpawnedVms } from '../vms/spawn.ts';
 import { HostVolumes, VOLUMES } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
-import { linksOptions, linkTo } from './link-options.ts';
-import { withRecord } from './members.ts';
+import { linksOptions, peerOptionsFor } from './link-options.ts';
+import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
 
 export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, recordsProtocol];
@@ -79,7 +79,7 @@ export interface SpawnNodeOptions
  * The node's I/O interfaces, already open. The caller closes them after the actors have stopped,
  * except `bulk`, which the actors close.
  */
-export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'> {
+export interface SpawnNodeDependencies extends Pick<ProtocolDependencies, 'notary' | 'figures'> {
   readonly random: Random;
   readonly wallMs: () => number;
   readonly storage: Storage;
@@ -91,7 +91,7 @@ export interface SpawnNodeParts extends Pick<ProtocolParts, 'notary' | 'figures'
   readonly solver?: Solver;
   /** Opens this host's Raft log. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
-  readonly pbft: PbftParts;
+  readonly pbft: PbftDependencies;
   readonly digest: SnapshotDigest;
   readonly clock: Clock;
   /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
@@ -126,41 +126,41 @@ export interface SpawnedNode {
 export function spawnNode(
   host: ActorHost,
   options: SpawnNodeOptions,
-  parts: SpawnNodeParts,
+  dependencies: SpawnNodeDependencies,
   done: Completion<SpawnedNode>,
 ): void {
-  const { storage } = parts;
+  const { storage } = dependencies;
   const voters = votersOf(options);
   const { id } = options;
-  const { bootId } = parts.vms;
+  const { bootId } = dependencies.vms;
   const ends = bootId === undefined ? null : new EndReports(id, bootId, storage);
-  findOut(parts, ends, options.dataDir, (recovered) => {
+  recoverLocalState(dependencies, ends, options.dataDir, (recovered) => {
     if (!recovered.ok) return done(recovered);
     readPeers(storage, (met) => {
       if (!met.ok) return done(met);
       const peers = new PeerBook({
         self: id,
         configured: options.peers,
-        met: met.value.length > 0 ? met.value : (options.formerPeers ?? []),
+        learnedPeers: met.value.length > 0 ? met.value : (options.formerPeers ?? []),
         meshHostsMax: options.meshHostsMax,
         storage,
-        linkTo: (peer) => linkTo(options, peer),
+        linkTo: (peer) => peerOptionsFor(options, peer),
       });
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
         const { bootCount, cluster } = group.value.boot;
         if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
-          ends?.doubtAll();
-        const parted = { recovery: recovered.value, group: group.value, peers, ends };
-        spawnActors(host, options, parts, parted, done);
+          ends?.markAllUnexplained();
+        const openedState = { recovery: recovered.value, group: group.value, peers, ends };
+        spawnActors(host, options, dependencies, openedState, done);
       };
-      openGroup({ ...parts, host: id }, voters, options.group?.consensus ?? 'raft', opened);
+      openGroup({ ...dependencies, host: id }, voters, options.group?.consensus ?? 'raft', opened);
     });
   });
 }
 
-function findOut(
-  { storage, hypervisors }: SpawnNodeParts,
+function recoverLocalState(
+  { storage, hypervisors }: SpawnNodeDependencies,
   ends: EndReports | null,
   dataDir: string,
   done: Completion<Recovery>,
@@ -172,7 +172,7 @@ function findOut(
   });
 }
 
-interface Opened {
+interface OpenedState {
   readonly ends: EndReports | null;
   readonly recovery: Recovery;
   readonly group: OpenedGroup;
@@ -182,28 +182,37 @@ interface Opened {
 function spawnActors(
   host: ActorHost,
   options: SpawnNodeOptions,
-  parts: SpawnNodeParts,
-  opened: Opened,
+  dependencies: SpawnNodeDependencies,
+  opened: OpenedState,
   done: Completion<SpawnedNode>,
 ): void {
   const { peers, ends } = opened;
   const view = recoveredView(opened.recovery);
   const links = new PeerLinks();
   const { bootCount, formerIdentity } = opened.group.boot;
-  const wired = { ...parts, flags: view.flags };
+  const wired = { ...dependencies, flags: view.flags };
   const joined = joinGroup(host, options, wired, opened.group, links);
   const { ownership, routes, steward, log, guard } = joined;
-  const reach = new Reach(host, { self: options.id, log, peers, view, links, routes });
-  const common = { self: options.id, links, ownership, applied: log, view, random: parts.random };
-  const volumes = parts.vms.volumes && new HostVolumes(host, parts.vms.volumes, common);
+  const reach = new OnDemandLinks(host, { self: options.id, log, peers, view, links, routes });
+  const common = {
+    self: options.id,
+    links,
+    ownership,
+    applied: log,
+    view,
+    random: dependencies.random,
+  };
+  const volumes =
+    dependencies.vms.volumes && new HostVolumes(host, dependencies.vms.volumes, common);
   const hasChangedCluster = (): boolean =>
     !!formerIdentity && !hasHadIdentity(log.machine, formerIdentity);
   const state = { view, ownership, volumes, ends, hasChangedCluster, recovery: opened.recovery };
-  const { actor, adoption, offNotes } = spawnActor(host, options, parts, state, reach);
+  const { actor, adoption, offRecords } = spawnActor(host, options, dependencies, state, reach);
   log.beforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
-  log.keepOnly = (kept) => void actor.tell({ type: 'removed', kept, done: () => {} });
+  log.killVmsExcept = (vmsToKeep) =>
+    void actor.tell({ type: 'removed', kept: vmsToKeep, done: () => {} });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(reach.routes)) report.register(prefix, ref, 'lose');
@@ -212,7 +221,7 @@ function spawnActors(
   for (const { prefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: prefix, to: prefix, body });
-    const { random, storage, notary, figures } = parts;
+    const { random, storage, notary, figures } = dependencies;
     const shared = { self: options.id, random, storage, ownership, view, notary, figures };
     const group = {
       bootCount,
@@ -223,21 +232,21 @@ function spawnActors(
       needLink: (peer: string) => void reach.use(peer),
       suspect: (peer: string, reason: string) =>
         void steward.tell({ type: 'suspected', host: peer, reason }),
-      neighboursAre: (hosts: readonly string[]) => reach.neighboursAre(hosts),
+      setNeighbours: (hosts: readonly string[]) => reach.setNeighbours(hosts),
     };
     const limits = { memoryLimitBytes: options.placement?.memoryBytes };
     const given = {
       ...shared,
       ...limits,
       group,
-      clock: parts.clock,
+      clock: dependencies.clock,
       labels: options.labels ?? {},
       log: options.log,
       send,
     };
     report.register(prefix, spawn(host, { ...given, applied: log }), 'lose');
   }
-  const { random, storage, capacity, solver, wallMs } = parts;
+  const { random, storage, capacity, solver, wallMs } = dependencies;
   const self = options.id;
   const wiring = { ...common, volumes, router: report, node: actor };
   const labels = options.labels ?? {};
@@ -249,8 +258,8 @@ function spawnActors(
     adoption,
     ends,
     placement,
-    ports: parts.vms,
-    clock: parts.clock,
+    ports: dependencies.vms,
+    clock: dependencies.clock,
     fencing,
     shutdown,
     warn,
@@ -263,7 +272,7 @@ function spawnActors(
   const changes = spawnChanges(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
-      ...withRecord(member, view, self, guard.predatesFormat(member.host)),
+      ...withHostRecord(member, view, self, guard.predatesFormat(member.host)),
       ...vms.shutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }
@@ -271,17 +280,17 @@ function spawnActors(
     }));
   const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const recovery = new RecoveryCommands(host, {
-    ...parts,
+    ...dependencies,
     ...joined,
     ...wiring,
     peers,
-    offNotes,
+    offRecords,
     changes,
     commands,
     members,
     boot: opened.group.boot,
     drains: placement.drains,
-    lastImageEpoch: parts.vms.lastImageEpoch,
+    lastImageEpoch: dependencies.vms.lastImageEpoch,
     awaitsLink: (peer) => reach.use(peer),
   });
   const spawned = {
@@ -300,23 +309,24 @@ function spawnActors(
   };
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);
-    peers.linksAre(transport, { host: options.listen.host, port: ports.value.controlPort });
-    residence.look();
+    peers.setTransport(transport, { host: options.listen.host, port: ports.value.controlPort });
+    residence.syncAddresses();
     done(
       succeeded({
         ...spawned,
-        stateDigest: () => log.stateDigest(parts.digest),
+        stateDigest: () => log.stateDigest(dependencies.digest),
         ports: ports.value,
       }),
     );
   };
   const onCall = (peer: string, address: HostPort): void => {
-    const { charter, hosts } = log.machine;
+    const { eraVoting, hosts } = log.machine;
     // Under PBFT, an incoming connection from a non-member must not add it to the known peers.
-    if (charter.era.engine === 'raft' || hosts.get(peer) !== null) peers.met(peer, address);
+    if (eraVoting.era.engine === 'raft' || hosts.get(peer) !== null)
+      peers.learnedPeers(peer, address);
   };
   const transport = spawnLinks(host, {
-    ...linksOptions(options, parts, peers),
+    ...linksOptions(options, dependencies, peers),
     features: [
       ...protocols.flatMap(({ feature }) => feature ?? []),
       ...(volumes ? [VOLUMES, LARGE_DISKS] : []),
@@ -333,13 +343,13 @@ function spawnActors(
 function joinGroup(
   host: ActorHost,
   options: SpawnNodeOptions,
-  parts: SpawnNodeParts & Pick<NodeView, 'flags'>,
+  dependencies: SpawnNodeDependencies & Pick<NodeView, 'flags'>,
   opened: OpenedGroup,
   links: PeerLinks,
 ): SpawnedGroup {
   const { id, dataDir, group: wished, log: report } = options;
   return spawnGroup(host, {
-    ...parts,
+    ...dependencies,
     ...opened,
     host: id,
     dataDir,
@@ -354,16 +364,16 @@ function joinGroup(
 function spawnActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeParts,
+  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeDependencies,
   state: Pick<
     NodeActorOptions,
     'view' | 'recovery' | 'ownership' | 'volumes' | 'ends' | 'hasChangedCluster'
   >,
-  reach: Reach,
-): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offNotes: OffNotes } {
+  reach: OnDemandLinks,
+): Pick<SpawnedNode, 'actor' | 'adoption'> & { readonly offRecords: OffRecords } {
   const { view, recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
-  const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
+  const offRecords = new OffRecords({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -372,7 +382,7 @@ function spawnActor(
       random,
       wallMs,
       ...state,
-      offNotes,
+      offRecords,
       maxConcurrentMigrations,
       log,
       awaitsLink: (peer) => reach.use(peer),
@@ -385,8 +395,8 @@ function spawnActor(
   );
   return {
     actor,
-    offNotes,
-    adoption: new Adoption({ host: id, ownership, node: actor, view, offNotes }),
+    offRecords,
+    adoption: new Adoption({ host: id, ownership, node: actor, view, offRecords }),
   };
 }
 

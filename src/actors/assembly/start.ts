@@ -21,24 +21,24 @@ import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
 import { FileShelf } from '../../transports/state/file-shelf.ts';
 import type { SharedPortService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
+import { encryptionPolicy } from '../link/encryption.ts';
 import { rdmaPlan } from '../link/rdma.ts';
-import { encryptionPolicy } from '../link/seal.ts';
 import type { Hypervisors } from '../node/recovery.ts';
 import { acceptNodeOptions } from '../options/accept.ts';
-import type { PbftParts } from '../pbft/options.ts';
+import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDown } from './assembly.ts';
-import { joinInstead, rememberPeers } from './founder.ts';
+import { optionsToJoinFormerPeers, storePeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
-import { whenListed } from './recovered-view.ts';
+import { whenRecoveryListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 
-/** All I/O interfaces that a node depends on. `real-parts.ts` has the production versions. */
-export interface NodeParts {
+/** All I/O interfaces that a node depends on. `real-dependencies.ts` has the production versions. */
+export interface NodeDependencies {
   readonly clock: Clock;
   readonly random: Random;
   readonly bulk: BulkTransport;
@@ -75,7 +75,7 @@ export interface NodeRaftLog {
  * written before `open`.
  */
 export interface NodePbft {
-  open(storage: Storage, identity: NodeIdentity): PbftParts;
+  open(storage: Storage, identity: NodeIdentity): PbftDependencies;
   close(): Promise<void>;
 }
 
@@ -84,33 +84,36 @@ export interface NodeStorage extends Storage {
   close(): Promise<void>;
 }
 
-export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): Promise<DwcpNode> {
-  const { options, credentials, storage } = await openNode(said, parts);
+export async function startNodeFrom(
+  rawOptions: StartNodeOptions,
+  dependencies: NodeDependencies,
+): Promise<DwcpNode> {
+  const { options, credentials, storage } = await openNode(rawOptions, dependencies);
   const { logger } = options;
   const onFatal = options.onFatal;
   const host = createNactHost({
-    clock: parts.clock,
+    clock: dependencies.clock,
     ...(onFatal === undefined ? {} : { onFatal }),
     onCrash: ({ path, error }) => logger?.error({ path, err: error }, 'an actor crashed'),
   });
-  warnOfTrust(options);
-  const raftLog = parts.makeRaftLog(options.dataDir);
-  const pbft = parts.makePbft(options.dataDir);
+  warnOfTrustedNetwork(options);
+  const raftLog = dependencies.makeRaftLog(options.dataDir);
+  const pbft = dependencies.makePbft(options.dataDir);
   let assembly: NodeAssembly | undefined;
   const carrier = new StateCarrier(options.dataDir);
   const halt = new HaltSignal();
   const close = async (): Promise<void> => {
     await (assembly?.close() ?? shutDown(host));
     await carrier.state.close();
-    parts.bulk.close();
+    dependencies.bulk.close();
     await raftLog.close();
     await pbft.close();
     await storage.close();
   };
   try {
-    const rdma = rdmaPlan(options, parts.rdmaAbsent);
+    const rdma = rdmaPlan(options, dependencies.rdmaAbsent);
     const renewal = await loadRenewal(options, credentials);
-    const joining = await joinInstead(options);
+    const joining = await optionsToJoinFormerPeers(options);
     assembly = new NodeAssembly(options, {
       host,
       stateStore: new FileShelf(join(options.dataDir, 'state')),
@@ -118,14 +121,14 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
     });
     const admitVms = assembly.holdAdmissions();
     const protocols = [...assembly.protocols, carrier.state.protocol];
-    const node = await promised<SpawnedNode>((done) => {
+    const node = await toPromise<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
       // it shows at every log level.
       const log = (fields: Readonly<Record<string, unknown>>, message: string): void =>
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
-      const { random, bulk, hypervisors, digest, solver } = parts;
-      const control = parts.makeControl(credentials, renewal?.service);
+      const { random, bulk, hypervisors, digest, solver } = dependencies;
+      const control = dependencies.makeControl(credentials, renewal?.service);
       const ports = {
         random,
         bulk,
@@ -133,27 +136,27 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
         storage,
         control,
         digest,
-        clock: parts.clock,
+        clock: dependencies.clock,
         solver,
-        vms: parts.makeVmPorts(options),
+        vms: dependencies.makeVmPorts(options),
         cpuUsedUs: processCpuUs,
-        wallMs: () => parts.clock.wallMs(),
+        wallMs: () => dependencies.clock.wallMs(),
         notary: new CertificateNotary(credentials),
-        figures: parts.figures,
+        figures: dependencies.figures,
         openRaftLog: carrier.serving(raftLog.open),
-        capacity: parts.capacity,
+        capacity: dependencies.capacity,
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
       };
       spawnNode(host, { ...options, ...joining, log, warn, rdma, protocols }, ports, done);
     });
-    await new Promise<void>((done) => whenListed(node.view, parts.clock, done));
+    await new Promise<void>((done) => whenRecoveryListed(node.view, dependencies.clock, done));
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => refusesPeersWithin(credentials, ms);
-    rememberPeers(options, node);
-    parts.onSpawned?.(node);
-    const identity = new IdentityOnDisk(credentials, parts.sharedGroup);
-    const { random, bulk } = parts;
+    storePeers(options, node);
+    dependencies.onSpawned?.(node);
+    const identity = new IdentityOnDisk(credentials, dependencies.sharedGroup);
+    const { random, bulk } = dependencies;
     const onStopping = (): void => identity.stopWatching();
     const running = assembly.start(node, { random, bulk, identity, onStopping, close });
     halt.listener = (error) => running.halt(error);
@@ -172,7 +175,7 @@ export async function startNodeFrom(said: StartNodeOptions, parts: NodeParts): P
  * Logs a warning at startup that names the peers whose network is configured as trusted, because VM
  * memory may travel to them unencrypted.
  */
-function warnOfTrust(options: StartNodeOptions): void {
+function warnOfTrustedNetwork(options: StartNodeOptions): void {
   const trusted = options.peers.filter((peer) => encryptionPolicy(options, peer) === 'off');
   if (trusted.length === 0) return;
   const declared = 'the network to these peers was declared trusted: VM memory travels unencrypted';
@@ -204,7 +207,7 @@ interface OpenedNode {
  * Refuses a certificate that belongs to another node id. Peers would reject it, with a less helpful
  * error.
  */
-export function refuseOtherNode(
+export function checkCertificateNodeId(
   { id, identity }: StartNodeOptions,
   credentials: Credentials,
 ): void {
@@ -220,19 +223,22 @@ export function refuseOtherNode(
  * Validates the options, loads the certificates and opens the data directory. These steps run
  * before any actor starts, and a failure leaves nothing open.
  */
-async function openNode(said: StartNodeOptions, parts: NodeParts): Promise<OpenedNode> {
+async function openNode(
+  rawOptions: StartNodeOptions,
+  dependencies: NodeDependencies,
+): Promise<OpenedNode> {
   try {
-    const { listen, ...accepted } = acceptNodeOptions(said);
-    const host = await promised<string>((done) => resolveHost(listen.host, done));
+    const { listen, ...accepted } = acceptNodeOptions(rawOptions);
+    const host = await toPromise<string>((done) => resolveHost(listen.host, done));
     // Resolve the peers' names now, so that native streams have the addresses by the time a link is
     // up.
     for (const peer of accepted.peers) lastAddressOf(peer.host);
     const options = { ...accepted, listen: { ...listen, host } };
     const credentials = Credentials.load(options.identity);
-    refuseOtherNode(options, credentials);
-    return { options, credentials, storage: await parts.openStorage(options.dataDir) };
+    checkCertificateNodeId(options, credentials);
+    return { options, credentials, storage: await dependencies.openStorage(options.dataDir) };
   } catch (error) {
-    parts.bulk.close();
+    dependencies.bulk.close();
     throw error;
   }
 }

@@ -9,14 +9,14 @@ import type {
   Vms,
 } from '../../ports/vms.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import type { NodeCommands } from './commands.ts';
 
 export function domainsFacade(commands: NodeCommands, calls: OpenCalls): Domains {
   return {
     local: (which = 'all') => calls.begin((done) => commands.localDomains(which, done)),
-    list: () => promised((done) => commands.domains(done)),
-    summaries: () => promised((done) => commands.domainSummaries(done)),
+    list: () => toPromise((done) => commands.domains(done)),
+    summaries: () => toPromise((done) => commands.domainSummaries(done)),
     objectionTo: (vm) => commands.objectionToDomain(vm),
   };
 }
@@ -35,7 +35,7 @@ export class VmsFacade implements Vms {
   }
 
   list(): Promise<readonly DefinedVm[]> {
-    return promised((done) => this.#commands.definitions(done));
+    return toPromise((done) => this.#commands.definitions(done));
   }
 
   start(vm: string, options: { readonly host?: string } = {}): Promise<VmPlace> {

@@ -26,7 +26,7 @@ export interface AppliedHooks extends ReplicaHooks {
 export type OwnershipListener = (vm: string, now: VmOwnership | null) => void;
 
 /** The initial state of the log in one era, which is a period with one consensus engine. */
-export interface Beginning {
+export interface EraStart {
   readonly initialVoters: readonly string[];
   /** The consensus engine of the cluster's first log; default `raft`. */
   readonly engine?: EngineName;
@@ -34,8 +34,8 @@ export interface Beginning {
   readonly lastState?: Uint8Array;
 }
 
-export function firstState(
-  beginning: Beginning,
+export function createInitialMachine(
+  beginning: EraStart,
   onChange: OwnershipListener = () => {},
 ): OwnershipMachine {
   const machine = new OwnershipMachine({ ...beginning, onChange });
@@ -43,7 +43,7 @@ export function firstState(
   return machine;
 }
 
-interface Reading {
+interface LogState {
   readonly machine: OwnershipMachine;
   appliedIndex: number;
   status: ReplicaStatus | null;
@@ -68,7 +68,7 @@ export class AppliedLog {
    */
   isLeaving = false;
   /** Kills this host's processes of all other VMs, once the cluster has gone on without it. */
-  keepOnly: (vms: readonly string[]) => void = () => {};
+  killVmsExcept: (vms: readonly string[]) => void = () => {};
   /** Cleanup that a removed host runs before it shuts down. */
   beforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
@@ -79,14 +79,14 @@ export class AppliedLog {
    */
   #outvoted: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
-  #beginning: Beginning;
-  readonly #onNews: (status: ReplicaStatus | null) => void;
-  #reading: Reading | null = null;
+  #beginning: EraStart;
+  readonly #onUpdate: (status: ReplicaStatus | null) => void;
+  #reading: LogState | null = null;
 
   /** `onNews` is called after each applied entry and status change of the active state machine. */
-  constructor(beginning: Beginning, onNews: (status: ReplicaStatus | null) => void) {
+  constructor(beginning: EraStart, onUpdate: (status: ReplicaStatus | null) => void) {
     this.#beginning = beginning;
-    this.#onNews = onNews;
+    this.#onUpdate = onUpdate;
   }
 
   get machine(): OwnershipMachine {
@@ -95,7 +95,7 @@ export class AppliedLog {
 
   /** The position of the last applied entry. */
   get point(): LogPoint {
-    return { era: this.machine.charter.era.number, index: this.#now.appliedIndex };
+    return { era: this.machine.eraVoting.era.number, index: this.#now.appliedIndex };
   }
 
   /** The position of the last entry of this host's log, which may not be committed. */
@@ -137,10 +137,10 @@ export class AppliedLog {
   setOutvoted(at: LogPoint | null): void {
     const before = this.#outvoted;
     this.#outvoted = at === null ? null : { at, vms: this.machine.list() };
-    if (before !== null) this.#tellAll(before.vms);
+    if (before !== null) this.#notifyAllVms(before.vms);
   }
 
-  get #now(): Reading {
+  get #now(): LogState {
     this.#reading ??= this.#begin(this.#beginning.initialVoters);
     return this.#reading;
   }
@@ -165,7 +165,7 @@ export class AppliedLog {
       if (before === next || next.appliedIndex < before.appliedIndex) return;
       if (!mayTakeOver(next.machine)) return;
       this.#reading = next;
-      this.#tellAll(before.machine.list());
+      this.#notifyAllVms(before.machine.list());
       onTakeOver();
     });
   }
@@ -174,12 +174,12 @@ export class AppliedLog {
    * Switches to the state machine of a new era (a new log, possibly under another consensus engine)
    * and notifies all listeners. Call it after the previous engine has stopped.
    */
-  beginEra(beginning: Beginning): void {
+  beginEra(beginning: EraStart): void {
     const before = this.machine;
     this.#beginning = beginning;
     this.#reading = this.#begin(beginning.initialVoters);
     this.#hostsVersion = -1;
-    this.#tellAll(before.list());
+    this.#notifyAllVms(before.list());
     this.hooks().onApplied(0);
   }
 
@@ -210,16 +210,16 @@ export class AppliedLog {
     };
   }
 
-  #begin(initialVoters: readonly string[]): Reading {
-    let reading: Reading | undefined;
-    const machine = firstState({ ...this.#beginning, initialVoters }, (vm, now) => {
-      if (this.#reading === reading) this.#tell(vm, now);
+  #begin(initialVoters: readonly string[]): LogState {
+    let reading: LogState | undefined;
+    const machine = createInitialMachine({ ...this.#beginning, initialVoters }, (vm, now) => {
+      if (this.#reading === reading) this.#notifyVm(vm, now);
     });
     reading = { machine, appliedIndex: 0, status: null };
     return reading;
   }
 
-  #hooksOf(reading: Reading, onApplied: () => void): AppliedHooks {
+  #hooksOf(reading: LogState, onApplied: () => void): AppliedHooks {
     return {
       application: reading.machine,
       onTail: (tail) => {
@@ -229,14 +229,14 @@ export class AppliedLog {
         const isSame = votersKey(reading.status) === votersKey(status);
         reading.status = status;
         if (this.#now !== reading) return;
-        this.#onNews(status);
+        this.#onUpdate(status);
         if (!isSame) for (const listener of this.voterListeners) listener();
       },
       onApplied: (index) => {
         reading.appliedIndex = index;
         onApplied();
         if (this.#now !== reading) return;
-        this.#onNews(reading.status);
+        this.#onUpdate(reading.status);
         for (const listener of this.entryListeners) listener();
         const { version } = reading.machine.hosts;
         if (version === this.#hostsVersion) return;
@@ -246,13 +246,13 @@ export class AppliedLog {
     };
   }
 
-  #tellAll(before: readonly VmOwnership[]): void {
+  #notifyAllVms(before: readonly VmOwnership[]): void {
     const { machine } = this.#now;
-    for (const { vm } of before) if (machine.get(vm) === null) this.#tell(vm, null);
-    for (const vm of machine.list()) this.#tell(vm.vm, vm);
+    for (const { vm } of before) if (machine.get(vm) === null) this.#notifyVm(vm, null);
+    for (const vm of machine.list()) this.#notifyVm(vm.vm, vm);
   }
 
-  #tell(vm: string, now: VmOwnership | null): void {
+  #notifyVm(vm: string, now: VmOwnership | null): void {
     if (this.#outvoted !== null) return;
     for (const listener of this.listeners) listener(vm, now);
   }

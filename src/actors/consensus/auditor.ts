@@ -6,18 +6,18 @@
 import type { Storage } from '../../ports/storage.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import {
+  compareLogPoints,
   DIGEST_EVERY_ENTRIES,
   DigestComparison,
   type DigestEffect,
   type LogPoint,
-  order,
   type StateDigest,
 } from '../../protocols/consensus/digests.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { PeerNews } from '../router.ts';
-import { outvoted } from './cluster-errors.ts';
-import { keepOutvoted } from './cluster-records.ts';
+import type { PeerEvent } from '../router.ts';
+import { stateDivergedError } from './cluster-errors.ts';
+import { storeOutvoted } from './cluster-records.ts';
 import { decodeDigest, encodeDigest } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
 
@@ -30,14 +30,14 @@ export interface AuditorOptions extends Pick<EngineWiring, 'log' | 'send' | 'rep
 }
 
 type AuditorMessage =
-  | PeerNews
+  | PeerEvent
   | { readonly type: 'computed'; readonly state: StateDigest }
   | { readonly type: 'applied' }
   | { readonly type: 'rested'; readonly since: LogPoint };
 
 type Context = ActorContext<AuditorMessage>;
 
-const REST_US = 1_000_000;
+const IDLE_DELAY_US = 1_000_000;
 
 export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, AuditorMessage> {
   return {
@@ -83,13 +83,13 @@ class Auditor {
   receive(message: AuditorMessage, context: Context): void {
     switch (message.type) {
       case 'applied':
-        return this.#awaitRest(context);
+        return this.#awaitIdle(context);
       case 'rested':
-        return this.#rested(message.since, context);
+        return this.#onIdleTimer(message.since, context);
       case 'computed':
-        return this.#computed(message.state);
+        return this.#onDigestComputed(message.state);
       case 'envelope':
-        return this.#heard(message.peer, message.envelope.body ?? new Uint8Array());
+        return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array());
       case 'linkUp':
         this.#linked.add(message.peer);
         return this.#sendLatest(message.peer);
@@ -98,16 +98,17 @@ class Auditor {
     }
   }
 
-  #awaitRest(context: Context): void {
+  #awaitIdle(context: Context): void {
     const since = this.#options.log.point;
-    context.setTimer('rest', context.nowUs() + REST_US, { type: 'rested', since });
+    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, { type: 'rested', since });
   }
 
-  #rested(since: LogPoint, context: Context): void {
+  #onIdleTimer(since: LogPoint, context: Context): void {
     const { log } = this.#options;
-    if (order(log.point, since) !== 0 || this.#isHashing) return this.#awaitRest(context);
+    if (compareLogPoints(log.point, since) !== 0 || this.#isHashing)
+      return this.#awaitIdle(context);
     this.#isAwake = false;
-    let take = (state: StateDigest): unknown => this.#computed(state);
+    let take = (state: StateDigest): unknown => this.#onDigestComputed(state);
     this.#hash((state) => take(state));
     // A result that comes in a later turn must be a message.
     take = (state) => context.self.tell({ type: 'computed', state });
@@ -124,14 +125,14 @@ class Auditor {
     });
   }
 
-  #computed(state: StateDigest): void {
+  #onDigestComputed(state: StateDigest): void {
     const { hosts } = this.#options.log.machine;
     this.#core.keepOnly((host) => hosts.has(host));
     this.#perform(this.#core.step({ type: 'computed', state, voters: this.#voters() }));
     for (const peer of this.#linked) this.#sendLatest(peer);
   }
 
-  #heard(peer: string, body: Uint8Array): void {
+  #onMessage(peer: string, body: Uint8Array): void {
     const state = decodeDigest(body);
     if (state === null) return;
     this.#perform(this.#core.step({ type: 'reported', peer, state, voters: this.#voters() }));
@@ -149,14 +150,14 @@ class Auditor {
 
   #perform(effects: readonly DigestEffect[]): void {
     const { host, log, report } = this.#options;
-    log.disagreeing = this.#core.disagreeing;
+    log.disagreeing = this.#core.disagreeingHosts;
     for (const effect of effects) {
       // The agent logs any report with `what: 'different'` at error level.
       if (effect.type === 'mismatch') {
         const fields = { what: 'different', peer: effect.peer, ...effect.at };
         report(fields, `the replicated state of "${effect.peer}" differs from this host's`);
       } else if (effect.type === 'outvoted') {
-        const { code, message, hint } = outvoted(host, effect.at);
+        const { code, message, hint } = stateDivergedError(host, effect.at);
         report({ what: 'different', code, hint }, message);
         this.#setOutvoted(effect.at);
       } else {
@@ -174,8 +175,8 @@ class Auditor {
   #setOutvoted(at: LogPoint | null): void {
     const { log, storage, report } = this.#options;
     log.setOutvoted(at);
-    keepOutvoted(storage, at, (kept) => {
-      if (!kept.ok) report({ code: kept.error.code }, kept.error.message);
+    storeOutvoted(storage, at, (stored) => {
+      if (!stored.ok) report({ code: stored.error.code }, stored.error.message);
     });
   }
 }

@@ -12,7 +12,7 @@ const REFUSALS: Partial<Record<OwnershipRefusal, string>> = {
   eraOver: 'another change to the cluster was accepted first',
 };
 
-export function notTaken(code: OwnershipRefusal): DwcpError {
+export function changeRejectedError(code: OwnershipRefusal): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CONFIG',
     `the cluster rejected the change: ${REFUSALS[code] ?? code}`,
@@ -22,39 +22,39 @@ export function notTaken(code: OwnershipRefusal): DwcpError {
   );
 }
 
-export function busy(change: string): DwcpError {
+export function changeInProgressError(change: string): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', `another cluster change is in progress: ${change}`, {
     hint: 'Wait for it to finish, then try again.',
   });
 }
 
-export function leaderless(problem: string | null): DwcpError {
+export function noLeaderError(problem: string | null): DwcpError {
   const what = `the cluster cannot be changed: ${problem ?? 'it has no leader'}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
     hint: 'Bring enough voters back online for a quorum, then try again. If they are permanently lost: dwcp group recover --dry-run',
   });
 }
 
-export function unknownHost(host: string, why: string): DwcpError {
+export function unknownHostError(host: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `"${host}" ${why}`, {
     hint: "List the cluster's hosts with: dwcp group list. A host joins when its agent starts with the voters as its peers.",
   });
 }
 
-export function notConnected(host: string): DwcpError {
+export function notConnectedError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${host}" is not connected to this host`, {
     hint: `Check that the agent on ${host} is running and is a peer of the voters.`,
   });
 }
 
-export function stillNeeded({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
+export function hostOwnsVmsError({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
   const what = `"${host}" still owns or is receiving ${vms.map((vm) => `"${vm}"`).join(', ')}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Migrate these VMs to other hosts first. If the host being removed is powered off and cannot run them any more, add --host-is-fenced.',
   });
 }
 
-export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
+export function lastCopiesError(host: string, vms: readonly string[]): DwcpError {
   const names = vms.map((vm) => `"${vm}"`).join(', ');
   const what = `removing "${host}" could lose the data of ${names}: that host holds the only up-to-date disks, or a paused VM process that a migration left as the last copy`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -62,14 +62,14 @@ export function hasLastCopies(host: string, vms: readonly string[]): DwcpError {
   });
 }
 
-export function stillAlive(member: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
-  const what = `${stillNeeded(member).message}, and is not dead: its agent is still reachable`;
+export function hostStillAliveError(member: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
+  const what = `${hostOwnsVmsError(member).message}, and is not dead: its agent is still reachable`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Migrate the VMs with: dwcp evacuate ${member.host}. If the host has just failed, wait a minute for that to be detected.`,
   });
 }
 
-export function needless(verb: string): DwcpError {
+export function notNeededUnderRaftError(verb: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     `"dwcp group ${verb}" is not needed under consensus "raft"`,
@@ -79,7 +79,7 @@ export function needless(verb: string): DwcpError {
   );
 }
 
-export function distrusting(reason: string): DwcpError {
+export function untrustedHostsError(reason: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CONFIG',
     `cannot switch to consensus "raft", which trusts every host: ${reason}`,
@@ -89,7 +89,7 @@ export function distrusting(reason: string): DwcpError {
   );
 }
 
-export function pbftIsOff(host: string): DwcpError {
+export function pbftDisabledError(host: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CONFIG',
     `cannot switch the cluster to consensus "pbft": the flag "pbft" is off on ${host}`,
@@ -99,7 +99,7 @@ export function pbftIsOff(host: string): DwcpError {
   );
 }
 
-export function unfinished(): DwcpError {
+export function changeTimeoutError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
     'the cluster accepted the change, but it has not taken effect yet',
@@ -109,7 +109,7 @@ export function unfinished(): DwcpError {
   );
 }
 
-export function outdated(hosts: readonly string[]): DwcpError {
+export function upgradeRequiredError(hosts: readonly string[]): DwcpError {
   const what = `hosts cannot be added or removed until dwcp is upgraded to this release on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade the agents on those hosts. If only one is left, you can remove it instead.',

@@ -21,15 +21,15 @@ import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
-  busy,
-  hasLastCopies,
-  leaderless,
-  notConnected,
-  notTaken,
-  outdated,
-  stillAlive,
-  stillNeeded,
-  unknownHost,
+  changeInProgressError,
+  changeRejectedError,
+  hostOwnsVmsError,
+  hostStillAliveError,
+  lastCopiesError,
+  noLeaderError,
+  notConnectedError,
+  unknownHostError,
+  upgradeRequiredError,
 } from './change-errors.ts';
 
 export interface ChangesOptions {
@@ -52,14 +52,14 @@ export interface ChangesOptions {
 }
 
 /** A callback that receives the cluster's hosts once the requested voter set is in effect. */
-type Changed = Completion<readonly GroupMember[]>;
+type ChangeCompletion = Completion<readonly GroupMember[]>;
 
 /** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
 export type ChangesMessage =
   | {
       readonly type: 'change';
       readonly change: GroupChange;
-      readonly done: Changed;
+      readonly done: ChangeCompletion;
       /**
        * Set when the change is retried after a short delay. The delay lets the log record a VM that
        * has just migrated off the host being removed. A change is delayed only once.
@@ -67,20 +67,20 @@ export type ChangesMessage =
       readonly hasWaited?: true;
     }
   /** Joins the cluster of the host at `address`. */
-  | { readonly type: 'join'; readonly address: HostPort; readonly done: Changed }
+  | { readonly type: 'join'; readonly address: HostPort; readonly done: ChangeCompletion }
   | { readonly type: 'called'; readonly outcome: Outcome<string> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'look' };
 
 /** This host's own request to join a cluster. */
-interface Joining {
+interface JoinRequest {
   readonly type: 'join';
   readonly host: string;
 }
 
-interface UnderWay {
-  readonly change: MembershipChange | Joining;
-  readonly done: Changed;
+interface ActiveChange {
+  readonly change: MembershipChange | JoinRequest;
+  readonly done: ChangeCompletion;
   readonly untilUs: number;
 }
 
@@ -92,7 +92,7 @@ const TIMEOUT_MS = 5_000;
  * fetch a snapshot, without keeping the operator waiting too long.
  */
 const WATCH_US = 25_000_000;
-const LOOK_EVERY_US = 50_000;
+const POLL_INTERVAL_US = 50_000;
 /**
  * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
  * a completed migration slightly after the destination starts running the VM.
@@ -143,7 +143,7 @@ export function membersOf({
 
 class Changes {
   readonly #options: ChangesOptions;
-  #underWay: UnderWay | null = null;
+  #activeChange: ActiveChange | null = null;
   #isWaiting = false;
 
   constructor(options: ChangesOptions) {
@@ -157,17 +157,17 @@ class Changes {
       case 'join':
         return this.#join(message, context);
       case 'called':
-        if (message.outcome.ok) return this.#look(context);
+        if (message.outcome.ok) return this.#poll(context);
         return this.#end(message.outcome, context);
       case 'answered':
-        return this.#answered(message.outcome, context);
+        return this.#onProposalAnswer(message.outcome, context);
       case 'look':
-        return this.#look(context);
+        return this.#poll(context);
     }
   }
 
   close(): void {
-    this.#underWay?.done(
+    this.#activeChange?.done(
       failed(
         new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
           hint: 'Start the agent again, and check with "dwcp group list" whether the change took effect.',
@@ -179,19 +179,19 @@ class Changes {
   #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
     const { change, done, hasWaited = false } = message;
     if (hasWaited) this.#isWaiting = false;
-    else if (!this.#isWaiting && this.#lastCopies(change).length > 0) {
+    else if (!this.#isWaiting && this.#vmsWithLastCopy(change).length > 0) {
       this.#isWaiting = true;
-      const later = { ...message, hasWaited: true } as const;
-      return context.setTimer('report', context.nowUs() + REPORT_WITHIN_US, later);
+      const deferredMessage = { ...message, hasWaited: true } as const;
+      return context.setTimer('report', context.nowUs() + REPORT_WITHIN_US, deferredMessage);
     }
-    const isOfSeats =
+    const changesVoters =
       change.type === 'add' || change.type === 'remove' || change.type === 'replace';
-    if (!isOfSeats || this.#options.log.machine.charter.era.engine === 'pbft')
+    if (!changesVoters || this.#options.log.machine.eraVoting.era.engine === 'pbft')
       return this.#askSteward(change, done);
     const refusal =
-      this.#underWay === null ? this.#refusal(change) : busyWith(this.#underWay.change);
+      this.#activeChange === null ? this.#refusal(change) : busyErrorFor(this.#activeChange.change);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    this.#underWay = { change, done, untilUs: context.nowUs() + WATCH_US };
+    this.#activeChange = { change, done, untilUs: context.nowUs() + WATCH_US };
     this.#propose(commandOf(change), context);
   }
 
@@ -199,26 +199,26 @@ class Changes {
    * The VMs whose only up-to-date disks or memory are on the host that `change` removes. A
    * migration's source keeps the VM's memory until the VM has run on the destination.
    */
-  #lastCopies(change: GroupChange): readonly string[] {
+  #vmsWithLastCopy(change: GroupChange): readonly string[] {
     const isRemoval = change.type === 'remove' || change.type === 'replace';
     if (!isRemoval || change.hostIsFenced === true) return [];
     const { machine } = this.#options.log;
-    return machine.inUse(change.host).length > 0 ? [] : machine.lastCopiesOn(change.host);
+    return machine.vmsOnHost(change.host).length > 0 ? [] : machine.vmsWithLastCopyOn(change.host);
   }
 
-  #askSteward(change: GroupChange, changed: Changed): void {
+  #askSteward(change: GroupChange, changed: ChangeCompletion): void {
     const done: Completion<void> = (outcome) =>
       changed(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
     if (this.#options.steward.tell({ type: 'change', change, done }) !== 'accepted')
-      done(failed(busy(change.type)));
+      done(failed(changeInProgressError(change.type)));
   }
 
   #join({ address, done }: ChangesMessage & { type: 'join' }, context: ChangesContext): void {
     const { self, log, call } = this.#options;
     const voters = log.group().voters.join(', ');
     const refusal =
-      this.#underWay !== null
-        ? busyWith(this.#underWay.change)
+      this.#activeChange !== null
+        ? busyErrorFor(this.#activeChange.change)
         : log.machine.hosts.list().length > 0
           ? new DwcpError(
               'ERR_DWCP_CONFIG',
@@ -230,7 +230,7 @@ class Changes {
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const untilUs = context.nowUs() + WATCH_US;
-    this.#underWay = { change: { type: 'join', host: self }, done, untilUs };
+    this.#activeChange = { change: { type: 'join', host: self }, done, untilUs };
     const called = context.completion<string>((outcome) => ({ type: 'called', outcome }));
     context.effect(() => call(address, called));
   }
@@ -242,23 +242,24 @@ class Changes {
     context.effect(() => this.#options.ownership.propose(command, TIMEOUT_MS, answered));
   }
 
-  #answered(outcome: Outcome<OwnershipAnswer>, context: ChangesContext): void {
-    const underWay = this.#underWay;
-    if (underWay === null) return;
+  #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: ChangesContext): void {
+    const activeChange = this.#activeChange;
+    if (activeChange === null) return;
     if (!outcome.ok) return this.#end(outcome, context);
-    if (outcome.value.ok) return this.#look(context);
-    const { change } = underWay;
+    if (outcome.value.ok) return this.#poll(context);
+    const { change } = activeChange;
     const refusal =
-      (change.type === 'join' ? null : this.#refusal(change)) ?? notTaken(outcome.value.code);
+      (change.type === 'join' ? null : this.#refusal(change)) ??
+      changeRejectedError(outcome.value.code);
     this.#end(failed(refusal), context);
   }
 
-  #look(context: ChangesContext): void {
-    const underWay = this.#underWay;
-    if (underWay === null) return;
+  #poll(context: ChangesContext): void {
+    const activeChange = this.#activeChange;
+    if (activeChange === null) return;
     const members = membersOf(this.#options);
     const { self, log } = this.#options;
-    const { change } = underWay;
+    const { change } = activeChange;
     // A voter that removes itself never receives the final configuration, so it cannot wait for
     // that. Its removal counts as done once it is about to shut down.
     const isLeave = change.type === 'remove' && change.host === self;
@@ -268,17 +269,17 @@ class Changes {
       return this.#end(succeeded(members), context);
     }
     const nowUs = context.nowUs();
-    if (nowUs < underWay.untilUs) {
-      return context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });
+    if (nowUs < activeChange.untilUs) {
+      return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
     }
-    this.#giveUp(underWay.change, context);
+    this.#giveUp(activeChange.change, context);
   }
 
   /** Fails a change that timed out, and withdraws a learner that did not catch up. */
-  #giveUp(change: MembershipChange | Joining, context: ChangesContext): void {
+  #giveUp(change: MembershipChange | JoinRequest, context: ChangesContext): void {
     if (change.type === 'join') {
-      const behind = this.#options.log.machine.outdatedBy(null);
-      if (behind.length > 0) return this.#end(failed(outdated(behind)), context);
+      const behind = this.#options.log.machine.hostsUnableToApply(null);
+      if (behind.length > 0) return this.#end(failed(upgradeRequiredError(behind)), context);
       const what = `"${change.host}" could not join the cluster within ${WATCH_US / 1e6} s: ${this.#options.log.group().problem}`;
       const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
@@ -299,8 +300,8 @@ class Changes {
   }
 
   #end(outcome: Outcome<readonly GroupMember[]>, context: ChangesContext): void {
-    const done = this.#underWay?.done;
-    this.#underWay = null;
+    const done = this.#activeChange?.done;
+    this.#activeChange = null;
     context.effect(() => done?.(outcome));
   }
 
@@ -311,33 +312,33 @@ class Changes {
   #refusal(change: MembershipChange): DwcpError | null {
     const members = membersOf(this.#options);
     const { leader, problem } = this.#options.log.group();
-    if (leader === null) return leaderless(problem);
-    const behind = this.#options.log.machine.outdatedBy(commandOf(change));
-    if (behind.length > 0) return outdated(behind);
+    if (leader === null) return noLeaderError(problem);
+    const behind = this.#options.log.machine.hostsUnableToApply(commandOf(change));
+    if (behind.length > 0) return upgradeRequiredError(behind);
     if (change.type !== 'add') {
       const old = members.find(({ host }) => host === change.host);
       if (old === undefined || (change.type === 'replace' && old.vote !== 'yes')) {
-        return unknownHost(
+        return unknownHostError(
           change.host,
           change.type === 'replace' ? 'is not a voter' : 'is not in the cluster',
         );
       }
-      if (old.vms.length > 0 && change.hostIsFenced !== true) return stillNeeded(old);
-      if (old.vms.length > 0 && old.connected !== false) return stillAlive(old);
-      const lastCopies = this.#lastCopies(change);
-      if (lastCopies.length > 0) return hasLastCopies(change.host, lastCopies);
+      if (old.vms.length > 0 && change.hostIsFenced !== true) return hostOwnsVmsError(old);
+      if (old.vms.length > 0 && old.connected !== false) return hostStillAliveError(old);
+      const lastCopies = this.#vmsWithLastCopy(change);
+      if (lastCopies.length > 0) return lastCopiesError(change.host, lastCopies);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);
       const newcomer = members.find((member) => member.host === host);
-      if (newcomer === undefined) return unknownHost(host, 'has not joined the cluster');
-      if (newcomer.connected === false) return notConnected(host);
+      if (newcomer === undefined) return unknownHostError(host, 'has not joined the cluster');
+      if (newcomer.connected === false) return notConnectedError(host);
     }
-    return refusalOfMajority(change, members);
+    return quorumRefusal(change, members);
   }
 }
 
-function refusalOfMajority(
+function quorumRefusal(
   change: MembershipChange,
   members: readonly GroupMember[],
 ): DwcpError | null {
@@ -353,15 +354,17 @@ function refusalOfMajority(
     });
   }
   if (hasMajority(voters, ({ connected }) => connected !== false)) return null;
-  const silent = voters.filter(({ connected }) => connected === false).map(({ host }) => host);
-  const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${silent.join(', ')} cannot be reached`;
+  const unreachableVoters = voters
+    .filter(({ connected }) => connected === false)
+    .map(({ host }) => host);
+  const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${unreachableVoters.join(', ')} cannot be reached`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: `Bring back enough of ${silent.join(', ')} for a quorum, or replace the dead hosts first.`,
+    hint: `Bring back enough of ${unreachableVoters.join(', ')} for a quorum, or replace the dead hosts first.`,
   });
 }
 
 function isDone(
-  change: MembershipChange | Joining,
+  change: MembershipChange | JoinRequest,
   voters: readonly string[],
   members: readonly GroupMember[],
 ): boolean {
@@ -386,6 +389,6 @@ function commandOf(change: MembershipChange): HostCommand {
   return { type: 'seat', host: newcomerOf(change), seat: 'learner', replaces };
 }
 
-function busyWith({ type, host }: MembershipChange | Joining): DwcpError {
-  return busy(`${type} ${host}`);
+function busyErrorFor({ type, host }: MembershipChange | JoinRequest): DwcpError {
+  return changeInProgressError(`${type} ${host}`);
 }

@@ -5,9 +5,9 @@ import type { Introduction } from '../../protocols/consensus/introduction.ts';
 import type { PastStart } from '../../protocols/consensus/start-verdict.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
-import { damaged, encode, type Records } from './record-fields.ts';
+import { corruptRecordError, encode, type Records } from './record-fields.ts';
 
-export interface ClusterMemory {
+export interface StoredClusterState {
   readonly known: Introduction;
   readonly history: readonly PastStart[];
   readonly outvotedAt: LogPoint | null;
@@ -33,40 +33,40 @@ const HISTORY_MAX = 256;
  * Reads what the data directory has stored about itself and its cluster. A directory without an id
  * gets one from `newId`. Throws `ERR_DWCP_CORRUPT` if a record is unreadable.
  */
-export function readClusterMemory(records: Records, newId: () => string): ClusterMemory {
+export function readStoredClusterState(records: Records, newId: () => string): StoredClusterState {
   const { id = newId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
-  if (typeof id !== 'string' || !isHistory(history)) throw damaged(DIRECTORY_KEY);
+  if (typeof id !== 'string' || !isHistory(history)) throw corruptRecordError(DIRECTORY_KEY);
   const bytes = records.bytes(CLUSTER_KEY);
-  const known = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
-  if (known === null) throw damaged(CLUSTER_KEY);
+  const introduction = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
+  if (introduction === null) throw corruptRecordError(CLUSTER_KEY);
   const point = records.fields(OUTVOTED_KEY);
   const outvotedAt = point && { era: Number(point['era']), index: Number(point['index']) };
   if (outvotedAt !== null && !Number.isSafeInteger(outvotedAt.era + outvotedAt.index)) {
-    throw damaged(OUTVOTED_KEY);
+    throw corruptRecordError(OUTVOTED_KEY);
   }
   const starts = history.map(({ life, nonce }) => ({ bootCount: life, nonce }));
-  return { known: { ...known, directoryId: id }, history: starts, outvotedAt };
+  return { known: { ...introduction, directoryId: id }, history: starts, outvotedAt };
 }
 
 /**
  * Adds an agent start to the history. It replaces any start with the same or a higher boot count,
  * which exists if the log rejected the previous start and its count was reused.
  */
-export function withStart(memory: ClusterMemory, start: PastStart): ClusterMemory {
-  const earlier = memory.history.filter(({ bootCount }) => bootCount < start.bootCount);
-  return { ...memory, history: [...earlier, start].slice(-HISTORY_MAX) };
+export function withStart(clusterState: StoredClusterState, start: PastStart): StoredClusterState {
+  const earlierStarts = clusterState.history.filter(({ bootCount }) => bootCount < start.bootCount);
+  return { ...clusterState, history: [...earlierStarts, start].slice(-HISTORY_MAX) };
 }
 
-export function keepDirectory(
+export function storeDirectoryRecord(
   storage: Storage,
-  { known, history }: ClusterMemory,
+  { known: introduction, history }: StoredClusterState,
   done: Completion<void>,
 ): void {
   const stored = history.map(({ bootCount, nonce }): StoredStart => ({ life: bootCount, nonce }));
-  storage.put(DIRECTORY_KEY, encode({ id: known.directoryId, history: stored }), done);
+  storage.put(DIRECTORY_KEY, encode({ id: introduction.directoryId, history: stored }), done);
 }
 
-export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
+export function storeOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
   if (at === null) storage.remove(OUTVOTED_KEY, done);
   else storage.put(OUTVOTED_KEY, encode(at), done);
 }
@@ -75,7 +75,7 @@ export function keepOutvoted(storage: Storage, at: LogPoint | null, done: Comple
  * Stores this host's introduction (the cluster identity and agent starts that it reports to peers)
  * on disk. Runs one write at a time, and keeps only the newest value while a write is running.
  */
-export class IntroductionKeeper {
+export class IntroductionStore {
   readonly #storage: Storage;
   readonly #onFailure: (error: DwcpError) => void;
   #waiting: Introduction | null = null;
@@ -86,14 +86,14 @@ export class IntroductionKeeper {
     this.#onFailure = onFailure;
   }
 
-  keep(known: Introduction): void {
-    this.#waiting = this.#isWriting ? known : null;
+  store(introduction: Introduction): void {
+    this.#waiting = this.#isWriting ? introduction : null;
     if (this.#isWriting) return;
     this.#isWriting = true;
-    this.#storage.put(CLUSTER_KEY, encodeIntroduction(known), (kept) => {
+    this.#storage.put(CLUSTER_KEY, encodeIntroduction(introduction), (outcome) => {
       this.#isWriting = false;
-      if (!kept.ok) this.#onFailure(kept.error);
-      if (this.#waiting !== null) this.keep(this.#waiting);
+      if (!outcome.ok) this.#onFailure(outcome.error);
+      if (this.#waiting !== null) this.store(this.#waiting);
     });
   }
 }

@@ -29,8 +29,8 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
 
 /** Returns null for malformed input, and for the empty input that an older release sends. */
 export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
-  const wire = attempt(() => dwcp.Introduction.decode(bytes));
-  if (wire === null || wire.directoryId === '' || !isShort(wire.directoryId)) return null;
+  const wire = tryDecode(() => dwcp.Introduction.decode(bytes));
+  if (wire === null || wire.directoryId === '' || !isWithinTextLimit(wire.directoryId)) return null;
   const { identity, directoryId } = wire;
   if (wire.starts.length > KNOWN_STARTS_MAX || (identity && !isIdentity(identity))) return null;
   const starts = wire.starts.map(
@@ -42,7 +42,9 @@ export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
       nonce: nonce ?? '',
     }),
   );
-  const isSound = starts.every(({ host, nonce }) => isShort(host) && isShort(nonce));
+  const isSound = starts.every(
+    ({ host, nonce }) => isWithinTextLimit(host) && isWithinTextLimit(nonce),
+  );
   const { formerIdentities, exclusion } = wire;
   if (!isSound || formerIdentities.length > FORMER_IDENTITIES_MAX) return null;
   if (!formerIdentities.every(isIdentity)) return null;
@@ -61,16 +63,16 @@ export function encodeDigest(state: StateDigest): Uint8Array {
 }
 
 export function decodeDigest(bytes: Uint8Array): StateDigest | null {
-  const wire = attempt(() => dwcp.StateDigest.decode(bytes));
-  if (wire === null || !isShort(wire.digest)) return null;
+  const wire = tryDecode(() => dwcp.StateDigest.decode(bytes));
+  if (wire === null || !isWithinTextLimit(wire.digest)) return null;
   return { era: Number(wire.era), index: Number(wire.index), digest: wire.digest };
 }
 
-function isShort(text: string): boolean {
+function isWithinTextLimit(text: string): boolean {
   return text.length <= TEXT_MAX;
 }
 
-function attempt<T>(decode: () => T): T | null {
+function tryDecode<T>(decode: () => T): T | null {
   try {
     return decode();
   } catch {

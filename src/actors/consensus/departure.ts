@@ -8,12 +8,12 @@ import type { Storage } from '../../ports/storage.ts';
 import {
   type Departure,
   type DepartureFacts,
-  departure,
+  decideDeparture,
 } from '../../protocols/consensus/departure.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
-import { dismissed, keepDismissed } from './owner-records.ts';
+import { hostRemovedError, storeDismissed } from './owner-records.ts';
 
 export interface DepartureOptions {
   readonly host: string;
@@ -27,7 +27,7 @@ export interface DepartureMessage {
   readonly type: 'look';
 }
 
-const LOOK_EVERY_US = 100_000;
+const POLL_INTERVAL_US = 100_000;
 /**
  * How long a removed host waits before shutting down, so that the reply to the operator's `host
  * leave` command is still delivered.
@@ -36,19 +36,19 @@ const LINGER_US = 1_000_000;
 
 export function departureActor(
   options: DepartureOptions,
-): SpawnOptions<Departing, DepartureMessage> {
+): SpawnOptions<DepartureActor, DepartureMessage> {
   return {
     name: 'departure',
     mailboxLimit: 1,
-    initialState: () => new Departing(options),
+    initialState: () => new DepartureActor(options),
     behavior: (departing, _, context) => {
-      departing.look(context);
+      departing.check(context);
       return departing;
     },
   };
 }
 
-class Departing {
+class DepartureActor {
   readonly #options: DepartureOptions;
   #leaderlessSinceUs: number | null = null;
   #leavingSinceUs: number | null = null;
@@ -58,7 +58,7 @@ class Departing {
     this.#options = options;
   }
 
-  look(context: ActorContext<DepartureMessage>): void {
+  check(context: ActorContext<DepartureMessage>): void {
     if (this.#isOver) return;
     const { log } = this.#options;
     const nowUs = context.nowUs();
@@ -66,7 +66,7 @@ class Departing {
     const isAdrift = facts.isDismissed && log.group().leader === null;
     this.#leaderlessSinceUs = isAdrift ? (this.#leaderlessSinceUs ?? nowUs) : null;
     const leaderlessUs = nowUs - (this.#leaderlessSinceUs ?? nowUs);
-    const step = departure({ ...facts, leaderlessUs });
+    const step = decideDeparture({ ...facts, leaderlessUs });
     log.isLeaving = step !== 'stay';
     this.#leavingSinceUs = log.isLeaving ? (this.#leavingSinceUs ?? nowUs) : null;
     if (this.#leavingSinceUs !== null && nowUs - this.#leavingSinceUs >= LINGER_US) {
@@ -74,18 +74,18 @@ class Departing {
       return context.effect(() => log.beforeLeaving(() => this.#halt(step)));
     }
     if (!facts.isDismissed && !log.isLeaving) return;
-    context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });
+    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
   }
 
   #halt(step: Departure): void {
     const { host, storage, onHalt } = this.#options;
-    if (step === 'giveUp') return onHalt(unconfirmed(host));
-    keepDismissed(storage, () => onHalt(dismissed(host)));
+    if (step === 'giveUp') return onHalt(removalUnconfirmedError(host));
+    storeDismissed(storage, () => onHalt(hostRemovedError(host)));
   }
 }
 
-function unconfirmed(host: string): DwcpError {
-  const what = `${dismissed(host).message}, so its agent stops; but no remaining voter has confirmed the removal, and the cluster may still need this host for a quorum`;
+function removalUnconfirmedError(host: string): DwcpError {
+  const what = `${hostRemovedError(host).message}, so its agent stops; but no remaining voter has confirmed the removal, and the cluster may still need this host for a quorum`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'If "dwcp status" on the other voters shows a leader, nothing is left to do. Otherwise start this agent again, with the same data directory.',
   });

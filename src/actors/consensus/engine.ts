@@ -13,15 +13,15 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { FlagChoices } from '../view/flag-choices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
-import type { OwnerSeat } from './owner-records.ts';
+import type { StoredReplicaIdentity } from './owner-records.ts';
 
 /**
  * Opens this host's stored state for an era. Sends nothing to peers until `spawn` is called. `Own`
  * holds the dependencies that are specific to the engine.
  */
 export type Engine<Own> = (
-  parts: EngineParts & Own,
-  place: EraPlace,
+  dependencies: EngineDependencies & Own,
+  place: EraMembership,
   done: Completion<OpenedEngine>,
 ) => void;
 
@@ -39,7 +39,7 @@ export interface OpenedEngine {
   readonly spawn: (wiring: EngineWiring) => ActorRef<ReplicaCommand> | null;
 }
 
-export interface EngineParts {
+export interface EngineDependencies {
   readonly host: string;
   readonly storage: Storage;
   readonly random: Random;
@@ -52,7 +52,7 @@ export interface EngineParts {
  * What a consensus engine needs to know about this host and its cluster when it opens the log for
  * an era (a period with one engine and one log).
  */
-export interface EraPlace {
+export interface EraMembership {
   /** The cluster's initial voters. Empty until this host has learned about its cluster. */
   readonly initialVoters: readonly string[];
   /** The replicated state from which this log starts. */
@@ -65,7 +65,7 @@ export interface EraPlace {
   /**
    * This host's stored replica number, if it became a Raft voter or learner after the era began.
    */
-  readonly seat: OwnerSeat | null;
+  readonly replicaIdentity: StoredReplicaIdentity | null;
 }
 
 export interface EngineWiring {

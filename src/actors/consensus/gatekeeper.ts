@@ -4,35 +4,35 @@
  */
 
 import {
-  areSiblings,
+  areSiblingClusters,
   areTwoClusters,
   type IntroducedHost,
   type Introduction,
   isOtherDirectory,
+  isSuccessorCluster,
   type KnownStart,
-  startOf,
-  succeeds,
-  withNews,
+  knownStartOf,
+  updateIntroduction,
 } from '../../protocols/consensus/introduction.ts';
 import {
-  type OwnSeat,
   type OwnStart,
+  type PeerStartReport,
+  type ReplicaIdentity,
   startVerdict,
-  type Witness,
 } from '../../protocols/consensus/start-verdict.ts';
 import { directoryIdOf, LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
 import { absentHosts, recoveryOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
-import type { PeerNews } from '../router.ts';
+import type { PeerEvent } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
-  earlierCluster,
-  excluded,
-  olderRelease,
-  siblingCluster,
-  twoClusters,
+  differentClustersError,
+  earlierClusterError,
+  hostExcludedError,
+  olderReleaseError,
+  siblingClusterError,
 } from './cluster-errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
@@ -47,10 +47,10 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
    * restarted. They are needed at startup, when reading them from the log may lack a quorum.
    */
   readonly known: Introduction;
-  readonly keep: (known: Introduction) => void;
+  readonly storeIntroduction: (introduction: Introduction) => void;
   /** This host's replica number and the voters it started with, or null if it has no replica. */
-  readonly seat: () => OwnSeat | null;
-  readonly onOutdated: (witness: Witness) => void;
+  readonly replicaIdentity: () => ReplicaIdentity | null;
+  readonly onOutdated: (startReport: PeerStartReport) => void;
   /** This host has learned before that its cluster was recovered without it. */
   readonly isExcluded?: boolean;
   /** A peer says so now. This host may go on running only `ownedVms`. */
@@ -71,7 +71,7 @@ const PEERS_MAX = 4096;
 /** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
 const OWNED_VMS_MAX = 200;
 
-export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
+export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   readonly path = '/gatekeeper';
   readonly incarnation = 0;
   readonly #options: GatekeeperOptions;
@@ -100,7 +100,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
 
   watch(log: AppliedLog): void {
     this.#log = log;
-    log.entryListeners.push(() => this.#learn(log));
+    log.entryListeners.push(() => this.#updateFromLog(log));
     log.hostListeners.push(() => this.#watchVoters(log));
     this.#watchVoters(log);
   }
@@ -131,74 +131,83 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
    */
   refusalToStart(): DwcpError | null {
     const { host, start } = this.#options;
-    if (this.#isExcluded) return excluded(host);
+    if (this.#isExcluded) return hostExcludedError(host);
     // Do not refuse until the log has recorded this agent's start. Before that, our copy of the log
     // may simply be behind, and no command can complete anyway.
     if (this.#log?.hasCaughtUp !== true) return null;
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
       if (introduction === null) continue;
-      const mayBeSibling = refusal !== null && machine.charter.era.engine === 'raft';
-      if (mayBeSibling && areSiblings(this.#own(), introduction)) return siblingCluster(host, peer);
-      if (machine.bootOf(peer) !== null || startOf(this.#known, peer) !== null) continue;
+      const mayBeSibling = refusal !== null && machine.eraVoting.era.engine === 'raft';
+      if (mayBeSibling && areSiblingClusters(this.#ownIntroduction(), introduction))
+        return siblingClusterError(host, peer);
+      if (machine.bootOf(peer) !== null || knownStartOf(this.#known, peer) !== null) continue;
       const { initialVoters } = machine.hosts;
-      const sharesInitialVoter = initialVoters.some((each) => startOf(introduction, each) !== null);
-      const knewThisHost = isOtherDirectory(startOf(introduction, host), start.directoryId);
-      if (sharesInitialVoter && (refusal !== null || knewThisHost)) return earlierCluster(peer);
+      const sharesInitialVoter = initialVoters.some(
+        (each) => knownStartOf(introduction, each) !== null,
+      );
+      const knewThisHost = isOtherDirectory(knownStartOf(introduction, host), start.directoryId);
+      if (sharesInitialVoter && (refusal !== null || knewThisHost))
+        return earlierClusterError(peer);
     }
     return null;
   }
 
   introduction(peer: string): Uint8Array {
-    const own = this.#own();
-    if (!own.formerIdentities?.length || this.#hasSurvived(peer)) return encodeIntroduction(own);
+    const own = this.#ownIntroduction();
+    if (!own.formerIdentities?.length || this.#isSurvivingMember(peer))
+      return encodeIntroduction(own);
     const owned = this.#log?.machine.list().filter(({ owner }) => owner === peer) ?? [];
     const ownedVms = owned.slice(0, OWNED_VMS_MAX).map(({ vm }) => vm);
     return encodeIntroduction({ ...own, exclusion: { ownedVms } });
   }
 
-  met(peer: string, bytes: Uint8Array): void {
-    const said = decodeIntroduction(bytes);
-    this.#judge(peer, said === null ? null : { ...said, host: peer });
+  onIntroduction(peer: string, bytes: Uint8Array): void {
+    const introduction = decodeIntroduction(bytes);
+    this.#checkPeer(peer, introduction === null ? null : { ...introduction, host: peer });
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
-    this.#judgeStart();
-    const isTrusting = this.#log?.machine.charter.era.engine === 'raft';
-    if (!said?.exclusion || !isTrusting || !succeeds(said, this.#known)) return;
+    this.#checkOwnStart();
+    const isTrusting = this.#log?.machine.eraVoting.era.engine === 'raft';
+    if (!introduction?.exclusion || !isTrusting || !isSuccessorCluster(introduction, this.#known))
+      return;
     this.#isExcluded = true;
-    this.#options.onExcluded?.(said.exclusion.ownedVms);
+    this.#options.onExcluded?.(introduction.exclusion.ownedVms);
   }
 
   refusalOf(peer: string): DwcpError | null {
     // Otherwise a rejoining host could get the old cluster's state from this one.
-    if (this.#isExcluded) return excluded(this.#options.host);
+    if (this.#isExcluded) return hostExcludedError(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
     const format = this.#log?.machine.upgrade.format ?? 3;
     const isTooOld = introduction && (introduction.format ?? 3) < format;
-    return refusal ?? (isTooOld ? olderRelease(peer, this.identity ?? '') : null);
+    return refusal ?? (isTooOld ? olderReleaseError(peer, this.identity ?? '') : null);
   }
 
-  tell(news: PeerNews): TellResult {
-    if (news.type === 'envelope') this.met(news.peer, news.envelope.body ?? new Uint8Array());
-    else if (news.type === 'linkDown') this.#linked.delete(news.peer);
+  tell(event: PeerEvent): TellResult {
+    if (event.type === 'envelope')
+      this.onIntroduction(event.peer, event.envelope.body ?? new Uint8Array());
+    else if (event.type === 'linkDown') this.#linked.delete(event.peer);
     else {
-      this.#linked.add(news.peer);
+      this.#linked.add(event.peer);
       // Tell the peer again which cluster we are in: we may have learned that since the handshake.
-      this.#introduce(news.peer);
+      this.#introduce(event.peer);
     }
     return 'accepted';
   }
 
   #watchVoters(log: AppliedLog): void {
     const { hosts } = log.machine;
-    const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
+    const consensusMembers = hosts
+      .list()
+      .flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
     const former = this.#known.starts.map(({ host }) => host);
-    this.#watched = [...new Set([...hosts.initialVoters, ...seated, ...former])];
-    this.#learn(log);
+    this.#watched = [...new Set([...hosts.initialVoters, ...consensusMembers, ...former])];
+    this.#updateFromLog(log);
   }
 
-  #learn({ machine }: AppliedLog): void {
-    const era = machine.charter.era.number;
+  #updateFromLog({ machine }: AppliedLog): void {
+    const era = machine.eraVoting.era.number;
     const starts = this.#watched.flatMap((host): KnownStart[] => {
       const [boot, number] = [machine.bootOf(host), machine.hosts.get(host)?.number];
       return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
@@ -206,16 +215,20 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     const before = this.#known;
     const { identity } = machine.upgrade;
     // A forced recovery begins a new era, and is the only way in which an identity changes.
-    const isRenamed = era !== this.#era && succeeds(this.#own(), before);
-    this.#known = withNews(isRenamed ? { ...before, identity } : before, identity, starts);
-    if (this.#known !== before) this.#options.keep(this.#known);
+    const isRenamed = era !== this.#era && isSuccessorCluster(this.#ownIntroduction(), before);
+    this.#known = updateIntroduction(
+      isRenamed ? { ...before, identity } : before,
+      identity,
+      starts,
+    );
+    if (this.#known !== before) this.#options.storeIntroduction(this.#known);
     // Recheck all peers when our knowledge changes, but only until we know the cluster's identity.
     // After that only identities are compared, and ours never changes.
     if (this.#known !== before && before.identity === null) {
-      for (const [peer, { introduction }] of [...this.#peers]) this.#judge(peer, introduction);
+      for (const [peer, { introduction }] of [...this.#peers]) this.#checkPeer(peer, introduction);
       for (const peer of this.#linked) this.#introduce(peer);
     }
-    if (era !== this.#era) this.#judgeStart();
+    if (era !== this.#era) this.#checkOwnStart();
     this.#era = era;
   }
 
@@ -225,46 +238,50 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerNews> {
     this.#options.send(peer, { from: path, to: path, body: this.introduction(peer) });
   }
 
-  #judge(peer: string, introduction: IntroducedHost | null): void {
-    const refusal = this.#objection(peer, introduction);
+  #checkPeer(peer: string, introduction: IntroducedHost | null): void {
+    const refusal = this.#validateIntroduction(peer, introduction);
     this.#peers.delete(peer);
     this.#peers.set(peer, { introduction, refusal });
   }
 
-  #objection(peer: string, introduction: IntroducedHost | null): DwcpError | null {
-    const own = this.#own();
+  #validateIntroduction(peer: string, introduction: IntroducedHost | null): DwcpError | null {
+    const own = this.#ownIntroduction();
     if (introduction === null) {
-      return own.identity === null ? null : olderRelease(peer, own.identity);
+      return own.identity === null ? null : olderReleaseError(peer, own.identity);
     }
-    if (areSiblings(own, introduction)) return siblingCluster(own.host, peer);
-    if (succeeds(introduction, own)) return introduction.exclusion ? excluded(own.host) : null;
+    if (areSiblingClusters(own, introduction)) return siblingClusterError(own.host, peer);
+    if (isSuccessorCluster(introduction, own))
+      return introduction.exclusion ? hostExcludedError(own.host) : null;
     const lastDirectory = directoryIdOf(this.#log?.machine.bootOf(peer)?.nonce ?? '');
     const isMember = lastDirectory === introduction.directoryId;
-    if (isMember && !this.#hasSurvived(peer)) return excluded(peer);
+    if (isMember && !this.#isSurvivingMember(peer)) return hostExcludedError(peer);
     // A survivor keeps its link, over which it fetches the recovered state.
-    if (succeeds(own, introduction)) return isMember ? null : excluded(peer);
-    return areTwoClusters(own, introduction) ? twoClusters(own, introduction) : null;
+    if (isSuccessorCluster(own, introduction)) return isMember ? null : hostExcludedError(peer);
+    return areTwoClusters(own, introduction) ? differentClustersError(own, introduction) : null;
   }
 
-  #own(): IntroducedHost {
+  #ownIntroduction(): IntroducedHost {
     const formerIdentities =
       this.#log === null ? [] : recoveryOf(this.#log.machine).formerIdentities;
     return { ...this.#known, host: this.#options.host, formerIdentities, format: LATEST_FORMAT };
   }
 
-  #hasSurvived(peer: string): boolean {
+  #isSurvivingMember(peer: string): boolean {
     const machine = this.#log?.machine;
     return machine?.hosts.has(peer) === true && !absentHosts(machine).includes(peer);
   }
 
-  #judgeStart(): void {
-    const { host, start: own, seat, onOutdated } = this.#options;
-    const witnesses = [...this.#peers].flatMap(([peer, { introduction, refusal }]): Witness[] => {
-      const start = introduction === null || refusal !== null ? null : startOf(introduction, host);
-      return start === null ? [] : [{ peer, start }];
-    });
-    const verdict = startVerdict(own, seat(), witnesses);
+  #checkOwnStart(): void {
+    const { host, start: own, replicaIdentity, onOutdated } = this.#options;
+    const startReports = [...this.#peers].flatMap(
+      ([peer, { introduction, refusal }]): PeerStartReport[] => {
+        const start =
+          introduction === null || refusal !== null ? null : knownStartOf(introduction, host);
+        return start === null ? [] : [{ peer, start }];
+      },
+    );
+    const verdict = startVerdict(own, replicaIdentity(), startReports);
     this.#mayVote = verdict.type === 'vote';
-    if (verdict.type === 'halt') onOutdated(verdict.witness);
+    if (verdict.type === 'halt') onOutdated(verdict.startReport);
   }
 }

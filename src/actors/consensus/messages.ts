@@ -92,10 +92,11 @@ export interface ReplicaStatus {
 }
 
 /** The error for a request that timed out. The message names the missing hosts or the leader. */
-export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
-  const silent = missing.length === 0 ? '' : `; ${missing.join(', ')} unreachable`;
+export function noQuorumError({ group, problem, leader, missing }: ReplicaStatus): DwcpError {
+  const unreachableSuffix = missing.length === 0 ? '' : `; ${missing.join(', ')} unreachable`;
   const why =
-    problem ?? `its leader ${leader} did not get a quorum to confirm the request in time${silent}`;
+    problem ??
+    `its leader ${leader} did not get a quorum to confirm the request in time${unreachableSuffix}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', `the cluster "${group}" did not answer: ${why}`, {
     hint:
       missing.length === 0
@@ -104,7 +105,7 @@ export function noQuorum({ group, problem, leader, missing }: ReplicaStatus): Dw
   });
 }
 
-export function replicaStopped(group: string): DwcpError {
+export function replicaStoppedError(group: string): DwcpError {
   const what = `the request was interrupted: this host's consensus service for cluster "${group}" was stopped`;
   return new DwcpError('ERR_DWCP_CLOSED', what, {
     hint: 'Once the agent runs again, check with "dwcp status" whether the request took effect before you repeat it.',

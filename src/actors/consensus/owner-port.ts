@@ -12,27 +12,27 @@ import type {
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';
-import { pbftIsOff } from './change-errors.ts';
-import { outvoted } from './cluster-errors.ts';
-import type { EngineParts } from './engine.ts';
+import { pbftDisabledError } from './change-errors.ts';
+import { stateDivergedError } from './cluster-errors.ts';
+import type { EngineDependencies } from './engine.ts';
 import type { Gatekeeper } from './gatekeeper.ts';
 import type { OwnerMessage } from './owner.ts';
 
 export type ClusterGate = Pick<Gatekeeper, 'identity' | 'isUpgraded' | 'refusalToStart'>;
 
-export interface OwnerPortParts extends Pick<EngineParts, 'host' | 'flags'> {
+export interface OwnerPortDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
   readonly log: AppliedLog;
   readonly owner: ActorRef<OwnerMessage>;
   readonly gate?: ClusterGate;
 }
 
 export class OwnerPort implements Ownership {
-  readonly #parts: OwnerPortParts;
+  readonly #dependencies: OwnerPortDependencies;
   readonly #log: AppliedLog;
 
-  constructor(parts: OwnerPortParts) {
-    this.#parts = parts;
-    this.#log = parts.log;
+  constructor(dependencies: OwnerPortDependencies) {
+    this.#dependencies = dependencies;
+    this.#log = dependencies.log;
   }
 
   propose(
@@ -46,17 +46,22 @@ export class OwnerPort implements Ownership {
     // state differs from the majority's, or that a peer still belongs to an older cluster that may
     // run the same VMs. Reporting failure is safe, because no VM is started.
     const answered: Completion<OwnershipAnswer> = (outcome) => {
-      const late = this.#distrustOf(command);
-      done(late === null ? outcome : failed(late));
+      const lateRefusal = this.#untrustedResultError(command);
+      done(lateRefusal === null ? outcome : failed(lateRefusal));
     };
-    const told = this.#parts.owner.tell({ type: 'propose', command, timeoutMs, done: answered });
-    if (told === 'accepted') return;
-    const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+    const tellResult = this.#dependencies.owner.tell({
+      type: 'propose',
+      command,
+      timeoutMs,
+      done: answered,
+    });
+    if (tellResult === 'accepted') return;
+    const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
     done(
       failed(
         new DwcpError(
           code,
-          `this host cannot accept the request: ${told === 'full' ? 'too many requests are queued' : 'its agent is stopping'}`,
+          `this host cannot accept the request: ${tellResult === 'full' ? 'too many requests are queued' : 'its agent is stopping'}`,
           { hint: 'Check the agent with "dwcp status", then try again.' },
         ),
       ),
@@ -84,7 +89,7 @@ export class OwnerPort implements Ownership {
   }
 
   highestEpochGone(): number {
-    return this.#log.machine.highestEpochGone;
+    return this.#log.machine.highestRetiredEpoch;
   }
 
   group(): GroupView {
@@ -93,11 +98,12 @@ export class OwnerPort implements Ownership {
 
   #cluster(): ClusterView {
     const { machine, disagreeing, outvotedAt } = this.#log;
-    const identity = this.#parts.gate?.identity ?? machine.upgrade.identity;
-    const problem = this.#outvoted() ?? this.#parts.gate?.refusalToStart() ?? null;
+    const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
+    const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStart() ?? null;
     return {
       identity,
-      upgradeWaitsFor: identity === null || this.#log.hasCaughtUp ? machine.upgrade.waitsFor() : [],
+      upgradeWaitsFor:
+        identity === null || this.#log.hasCaughtUp ? machine.upgrade.hostsBlockingUpgrade() : [],
       disagreeing,
       isOutvoted: outvotedAt !== null,
       problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
@@ -106,9 +112,10 @@ export class OwnerPort implements Ownership {
 
   #refusalOf(command: OwnershipCommand): DwcpError | null {
     const leavesRaft =
-      command.type === 'consent' && this.#log.machine.charter.era.engine === 'raft';
-    if (leavesRaft && this.#parts.flags?.isOn('pbft') === false) return pbftIsOff(command.host);
-    return this.#distrustOf(command);
+      command.type === 'consent' && this.#log.machine.eraVoting.era.engine === 'raft';
+    if (leavesRaft && this.#dependencies.flags?.isOn('pbft') === false)
+      return pbftDisabledError(command.host);
+    return this.#untrustedResultError(command);
   }
 
   /**
@@ -116,13 +123,16 @@ export class OwnerPort implements Ownership {
    * state differs from the majority's, or if the command starts a VM while a peer still belongs to
    * an older cluster of the same hosts, which may be running that VM.
    */
-  #distrustOf({ type }: OwnershipCommand): DwcpError | null {
+  #untrustedResultError({ type }: OwnershipCommand): DwcpError | null {
     const startsVm = type === 'register' || type === 'claim';
-    return this.#outvoted() ?? (startsVm ? (this.#parts.gate?.refusalToStart() ?? null) : null);
+    return (
+      this.#divergenceError() ??
+      (startsVm ? (this.#dependencies.gate?.refusalToStart() ?? null) : null)
+    );
   }
 
-  #outvoted(): DwcpError | null {
+  #divergenceError(): DwcpError | null {
     const { outvotedAt } = this.#log;
-    return outvotedAt === null ? null : outvoted(this.#parts.host, outvotedAt);
+    return outvotedAt === null ? null : stateDivergedError(this.#dependencies.host, outvotedAt);
   }
 }

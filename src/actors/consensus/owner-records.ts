@@ -11,13 +11,13 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { RejoinNeeded } from './cluster-errors.ts';
 import {
-  type ClusterMemory,
-  keepDirectory,
-  readClusterMemory,
+  readStoredClusterState,
+  type StoredClusterState,
+  storeDirectoryRecord,
   withStart,
 } from './cluster-records.ts';
 import { decodeIntroduction } from './cluster-wire.ts';
-import { damaged, encode, Records } from './record-fields.ts';
+import { corruptRecordError, encode, Records } from './record-fields.ts';
 
 /** One start of the agent; see `begin` in `ports/ownership/types.ts`. */
 export interface OwnerBoot {
@@ -25,7 +25,7 @@ export interface OwnerBoot {
   readonly nonce: string;
 }
 
-export interface OwnerPlace {
+export interface StoredMembership {
   /** The initial voters. Null until this host has learned about its cluster. */
   readonly initialVoters: readonly string[] | null;
   /**
@@ -44,8 +44,8 @@ export interface OwnerPlace {
    * This host's replica number, under which its log is stored. Set only if the host became a voter
    * after the cluster was bootstrapped.
    */
-  readonly seat: OwnerSeat | null;
-  readonly cluster: ClusterMemory;
+  readonly replicaIdentity: StoredReplicaIdentity | null;
+  readonly cluster: StoredClusterState;
   /** An operator ran `dwcp host rejoin`, and the host has not finished that yet. */
   readonly isRejoining: boolean;
   /** While it rejoins: the identity of the cluster that it was in, if that is known. */
@@ -59,7 +59,7 @@ export interface LogPosition {
   readonly index: number;
 }
 
-export interface OwnerSeat {
+export interface StoredReplicaIdentity {
   /**
    * The era in which this replica number is valid. An era is a period with one consensus engine and
    * one log. Absent means the first era.
@@ -75,7 +75,7 @@ export interface OwnerSeat {
 
 const INITIAL_VOTERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
-const SEAT_KEY = 'owner/seat';
+const REPLICA_IDENTITY_KEY = 'owner/seat';
 const DISMISSED_KEY = 'owner/dismissed';
 const EXCLUDED_KEY = 'owner/excluded';
 export const REJOIN_KEY = 'owner/rejoin';
@@ -103,28 +103,28 @@ export interface OwnerRecordsOptions {
 /** Durably increments the boot count. Fails if this host was removed from its cluster. */
 export function beginBoot(
   options: OwnerRecordsOptions,
-  done: Completion<OwnerBoot & OwnerPlace>,
+  done: Completion<OwnerBoot & StoredMembership>,
 ): void {
   const { storage, random, host, voters } = options;
-  storage.list('owner/', (listed) => {
-    if (!listed.ok) return done(listed);
-    const remembered = read(new Records(listed.value), options);
+  storage.list('owner/', (listing) => {
+    if (!listing.ok) return done(listing);
+    const remembered = read(new Records(listing.value), options);
     if (!remembered.ok) return done(remembered);
     const { bootCount, isDismissed, ...place } = remembered.value;
-    if (isDismissed) return done(failed(dismissed(host)));
+    if (isDismissed) return done(failed(hostRemovedError(host)));
     if (place.initialVoters === null && voters !== null && !place.isRejoining) {
-      return storage.put(INITIAL_VOTERS_KEY, encode({ voters }), (kept) => {
-        if (kept.ok) beginBoot(options, done);
-        else done(kept);
+      return storage.put(INITIAL_VOTERS_KEY, encode({ voters }), (stored) => {
+        if (stored.ok) beginBoot(options, done);
+        else done(stored);
       });
     }
     const nonce = nonceOf(place.cluster.known.directoryId, hex(random.bytes(NONCE_BYTES)));
     const next = { bootCount: bootCount + 1, nonce };
     const cluster = withStart(place.cluster, next);
-    keepDirectory(storage, cluster, (noted) => {
-      if (!noted.ok) return done(noted);
-      keepBoot(storage, next, (kept) => {
-        done(kept.ok ? succeeded({ ...next, ...place, cluster }) : kept);
+    storeDirectoryRecord(storage, cluster, (recorded) => {
+      if (!recorded.ok) return done(recorded);
+      storeBoot(storage, next, (stored) => {
+        done(stored.ok ? succeeded({ ...next, ...place, cluster }) : stored);
       });
     });
   });
@@ -140,11 +140,11 @@ export function undoBoot(
   { bootCount, nonce }: OwnerBoot,
   done: Completion<void>,
 ): void {
-  keepBoot(storage, { bootCount: bootCount - 1, nonce }, done);
+  storeBoot(storage, { bootCount: bootCount - 1, nonce }, done);
 }
 
 /** Stores the initial voters that a joining host has learned from the cluster. */
-export function keepInitialVoters(
+export function storeInitialVoters(
   storage: Storage,
   voters: readonly string[],
   done: Completion<void>,
@@ -153,51 +153,66 @@ export function keepInitialVoters(
 }
 
 /** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
-export function barOlderReleases(storage: Storage, format: number, done: Completion<void>): void {
-  storage.list(INITIAL_VOTERS_KEY, (listed) => {
-    if (!listed.ok) return done(listed);
+export function lockOutOlderReleases(
+  storage: Storage,
+  format: number,
+  done: Completion<void>,
+): void {
+  storage.list(INITIAL_VOTERS_KEY, (listing) => {
+    if (!listing.ok) return done(listing);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.
-    const { voters, ...rest } = new Records(listed.value).fields(INITIAL_VOTERS_KEY) ?? {};
+    const { voters, ...rest } = new Records(listing.value).fields(INITIAL_VOTERS_KEY) ?? {};
     if ((FORMATS.get(voters) ?? 0) >= format) return done(succeeded(undefined));
     const marked = { founders: voters, ...rest, voters: `data format ${format}` };
     storage.put(INITIAL_VOTERS_KEY, encode(marked), done);
   });
 }
 
-export function keepJoined(storage: Storage, at: LogPosition, done: Completion<void>): void {
+export function storeJoined(storage: Storage, at: LogPosition, done: Completion<void>): void {
   storage.put(JOINED_KEY, encode(at), done);
 }
 
-export function keepSeat(storage: Storage, seat: OwnerSeat, done: Completion<void>): void {
-  storage.put(SEAT_KEY, encode(seat), done);
+export function saveReplicaIdentity(
+  storage: Storage,
+  replicaIdentity: StoredReplicaIdentity,
+  done: Completion<void>,
+): void {
+  storage.put(REPLICA_IDENTITY_KEY, encode(replicaIdentity), done);
 }
 
-export function keepDismissed(storage: Storage, done: Completion<void>): void {
+export function storeDismissed(storage: Storage, done: Completion<void>): void {
   storage.put(DISMISSED_KEY, encode({}), done);
 }
 
-export function keepExcluded(storage: Storage, done: Completion<void>): void {
+export function storeExcluded(storage: Storage, done: Completion<void>): void {
   storage.put(EXCLUDED_KEY, encode({}), done);
 }
 
-function keepBoot(storage: Storage, { bootCount, nonce }: OwnerBoot, done: Completion<void>): void {
+function storeBoot(
+  storage: Storage,
+  { bootCount, nonce }: OwnerBoot,
+  done: Completion<void>,
+): void {
   storage.put(BOOT_KEY, encode({ life: bootCount, nonce }), done);
 }
 
-interface Remembered extends OwnerPlace {
+interface StoredOwnerState extends StoredMembership {
   readonly bootCount: number;
   readonly isDismissed: boolean;
 }
 
-function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<Remembered> {
+function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<StoredOwnerState> {
   try {
-    const { voters, founders: moved, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
-    const initialVoters = (FORMATS.has(voters) ? moved : voters) ?? null;
+    const { voters, founders, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
+    const initialVoters = (FORMATS.has(voters) ? founders : voters) ?? null;
     const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
-    const seat = records.fields(SEAT_KEY);
-    if (initialVoters !== null && !isNames(initialVoters)) throw damaged(INITIAL_VOTERS_KEY);
-    if (!Number.isSafeInteger(bootCount) || Number(bootCount) < 0) throw damaged(BOOT_KEY);
-    if (seat !== null && !isSeat(seat)) throw damaged(SEAT_KEY);
+    const replicaIdentity = records.fields(REPLICA_IDENTITY_KEY);
+    if (initialVoters !== null && !isStringArray(initialVoters))
+      throw corruptRecordError(INITIAL_VOTERS_KEY);
+    if (!Number.isSafeInteger(bootCount) || Number(bootCount) < 0)
+      throw corruptRecordError(BOOT_KEY);
+    if (replicaIdentity !== null && !isStoredReplicaIdentity(replicaIdentity))
+      throw corruptRecordError(REPLICA_IDENTITY_KEY);
     const joined = records.fields(JOINED_KEY);
     const hasJoined = joined !== null;
     const { era, index } = joined ?? {};
@@ -207,7 +222,7 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
     return succeeded({
       initialVoters,
       bootCount: Number(bootCount),
-      seat,
+      replicaIdentity,
       isInitialVoter,
       isJoined: isInitialVoter || hasJoined,
       joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
@@ -215,7 +230,7 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
       ...(former && { formerIdentity: decodeIntroduction(former)?.identity ?? null }),
       isExcluded: records.fields(EXCLUDED_KEY) !== null,
       isDismissed: records.fields(DISMISSED_KEY) !== null,
-      cluster: readClusterMemory(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
+      cluster: readStoredClusterState(records, () => hex(random.bytes(DIRECTORY_ID_BYTES))),
     });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);
@@ -223,18 +238,18 @@ function read(records: Records, { host, random }: OwnerRecordsOptions): Outcome<
   }
 }
 
-function isSeat(fields: object): fields is OwnerSeat {
-  const { number, hosts } = fields as Partial<OwnerSeat>;
-  const isNumbered = (each: OwnerSeat['hosts'][number]): boolean =>
+function isStoredReplicaIdentity(fields: object): fields is StoredReplicaIdentity {
+  const { number, hosts } = fields as Partial<StoredReplicaIdentity>;
+  const isNumbered = (each: StoredReplicaIdentity['hosts'][number]): boolean =>
     typeof each?.host === 'string' && Number.isSafeInteger(each.number);
   return Number.isSafeInteger(number) && Array.isArray(hosts) && hosts.every(isNumbered);
 }
 
-function isNames(value: unknown): value is readonly string[] {
+function isStringArray(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.every((name) => typeof name === 'string');
 }
 
-export function dismissed(host: string): DwcpError {
+export function hostRemovedError(host: string): DwcpError {
   return new RejoinNeeded(
     'ERR_DWCP_CONFIG',
     `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,

@@ -9,13 +9,13 @@
 import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
-import { identityFrom } from '../../protocols/ownership/upgrade.ts';
+import { clusterIdFromNonce } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
-import { dismissed, type OwnerBoot, undoBoot } from './owner-records.ts';
+import { hostRemovedError, type OwnerBoot, undoBoot } from './owner-records.ts';
 
 export interface OwnerOptions {
   readonly host: string;
@@ -25,7 +25,7 @@ export interface OwnerOptions {
   /** The host joins only after the message `mayJoin`, because its name is still taken. */
   readonly isRejoining: boolean;
   /** Stores on disk that the cluster has accepted this host as a member. */
-  readonly keepJoined: (done: Completion<void>) => void;
+  readonly storeJoined: (done: Completion<void>) => void;
   readonly storage: Storage;
   readonly replica: ActorRef<ReplicaCommand>;
   /**
@@ -138,16 +138,16 @@ class Owner {
       case 'propose':
         return this.#propose(message, context);
       case 'answered':
-        return this.#answered(message.proposal, message.outcome, context);
+        return this.#onProposalAnswer(message.proposal, message.outcome, context);
       case 'again':
         this.#sent -= 1;
         return this.#send(message.proposal, context);
       case 'expired':
-        return this.#expired(message.proposal, context);
+        return this.#onProposalExpired(message.proposal, context);
       case 'superseded':
-        return this.#end(cloned(this.#options), context);
+        return this.#end(clonedDirectoryError(this.#options), context);
       case 'outdated':
-        if (this.#phase === 'beginning') return this.#takeBack(message.error, context);
+        if (this.#phase === 'beginning') return this.#rollBackBoot(message.error, context);
         return this.#end(message.error, context);
       case 'upgradeDue':
         return this.#upgrade(message.done, context);
@@ -165,7 +165,7 @@ class Owner {
 
   #propose(message: OwnerMessage & { type: 'propose' }, context: Context): void {
     const { command, timeoutMs, done } = message;
-    const error = this.#error ?? this.#full();
+    const error = this.#error ?? this.#queueFullError();
     if (error !== null) return context.effect(() => done(failed(error)));
     this.#proposals += 1;
     const deadlineUs = timeoutMs === null ? null : context.nowUs() + timeoutMs * 1000;
@@ -176,7 +176,7 @@ class Owner {
     context.setTimer(`patience-${proposal.id}`, deadlineUs, { type: 'expired', proposal });
   }
 
-  #full(): DwcpError | null {
+  #queueFullError(): DwcpError | null {
     if (this.#waiting.size + this.#sent < PROPOSALS_MAX) return null;
     return new DwcpError(
       'ERR_DWCP_LIMIT',
@@ -198,14 +198,14 @@ class Owner {
     context.effect(() => {
       const { replica } = this.#options;
       const bytes = encodeCommand(command);
-      const told = replica.tell({ type: 'propose', command: bytes, timeoutMs, done });
-      if (told === 'accepted') return;
-      const code = told === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+      const tellResult = replica.tell({ type: 'propose', command: bytes, timeoutMs, done });
+      if (tellResult === 'accepted') return;
+      const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
       done(
         failed(
           new DwcpError(
             code,
-            `cannot record the change in the cluster: this host's agent is ${told === 'full' ? 'overloaded' : 'stopping'}`,
+            `cannot record the change in the cluster: this host's agent is ${tellResult === 'full' ? 'overloaded' : 'stopping'}`,
             { hint: 'Check the agent with "dwcp status", then try again.' },
           ),
         ),
@@ -213,7 +213,7 @@ class Owner {
     });
   }
 
-  #answered(proposal: Proposal, outcome: Outcome<Uint8Array>, context: Context): void {
+  #onProposalAnswer(proposal: Proposal, outcome: Outcome<Uint8Array>, context: Context): void {
     this.#sent -= 1;
     // The command may or may not have run. Retrying is safe, because all commands are idempotent.
     if (!outcome.ok && outcome.error.code === 'ERR_DWCP_OUTCOME_UNKNOWN') {
@@ -222,7 +222,7 @@ class Owner {
     const answer = outcome.ok ? answerOf(outcome.value) : outcome;
     const refusal = answer.ok && !answer.value.ok ? answer.value.code : null;
     if (refusal === 'eraOver')
-      return this.#retry(proposal, NEXT_ERA_US, failed(betweenEras()), context);
+      return this.#retry(proposal, NEXT_ERA_US, failed(betweenErasError()), context);
     // The log rejects `barrier` and `join` with `unknownVm` until every initial voter has recorded
     // that it runs a release that supports them. A voter may still be starting, so retry.
     if (
@@ -231,8 +231,8 @@ class Owner {
     ) {
       return this.#retry(proposal, UPGRADE_US, answer, context);
     }
-    if (proposal === this.#join) return this.#joined(answer, context);
-    if (proposal === this.#begin) return this.#begun(answer, context);
+    if (proposal === this.#join) return this.#onJoinAnswer(answer, context);
+    if (proposal === this.#begin) return this.#onBeginAnswer(answer, context);
     context.effect(() => proposal.done(answer));
   }
 
@@ -243,28 +243,28 @@ class Owner {
     last: Outcome<OwnershipAnswer>,
     context: Context,
   ): void {
-    const againUs = context.nowUs() + afterUs;
-    if (proposal.deadlineUs !== null && againUs + afterUs > proposal.deadlineUs) {
+    const retryUs = context.nowUs() + afterUs;
+    if (proposal.deadlineUs !== null && retryUs + afterUs > proposal.deadlineUs) {
       return context.effect(() => proposal.done(last));
     }
     this.#sent += 1;
-    context.setTimer(`again-${proposal.id}`, againUs, { type: 'again', proposal });
+    context.setTimer(`again-${proposal.id}`, retryUs, { type: 'again', proposal });
   }
 
   /**
    * Handles the answer to this host's `join`. Success is stored on disk before going on, so that a
    * host that is later removed does not propose `join` again when it restarts.
    */
-  #joined(answer: Outcome<OwnershipAnswer>, context: Context): void {
+  #onJoinAnswer(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
-    if (!answer.value.ok) return this.#refused(answer.value.code, context);
-    const kept = context.completion<void>((outcome) => ({ type: 'keptJoined', outcome }));
-    context.effect(() => this.#options.keepJoined(kept));
+    if (!answer.value.ok) return this.#onRefused(answer.value.code, context);
+    const onStored = context.completion<void>((outcome) => ({ type: 'keptJoined', outcome }));
+    context.effect(() => this.#options.storeJoined(onStored));
   }
 
-  #begun(answer: Outcome<OwnershipAnswer>, context: Context): void {
+  #onBeginAnswer(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
-    if (!answer.value.ok) return this.#refused(answer.value.code, context);
+    if (!answer.value.ok) return this.#onRefused(answer.value.code, context);
     if (this.#phase === 'over') return;
     this.#phase = 'awaitingUpgrade';
     this.#options.onBegun();
@@ -280,24 +280,27 @@ class Owner {
 
   #upgrade(done: () => void, context: Context): void {
     const { host, boot } = this.#options;
-    const command = { type: 'upgrade', host, identity: identityFrom(boot.nonce) } as const;
+    const command = { type: 'upgrade', host, identity: clusterIdFromNonce(boot.nonce) } as const;
     this.#proposals += 1;
     this.#send({ id: this.#proposals, command, deadlineUs: null, done }, context);
   }
 
-  #refused(code: string, context: Context): void {
+  #onRefused(code: string, context: Context): void {
     if (code === 'unknownHost') {
-      this.#fail(dismissed(this.#options.host), context);
+      this.#fail(hostRemovedError(this.#options.host), context);
       return context.effect(() => this.#options.onDismissed());
     }
-    const error = code === 'clonedDirectory' ? cloned(this.#options) : noPlace(this.#options);
-    this.#takeBack(error, context);
+    const error =
+      code === 'clonedDirectory'
+        ? clonedDirectoryError(this.#options)
+        : hostLimitError(this.#options);
+    this.#rollBackBoot(error, context);
   }
 
-  #takeBack(error: DwcpError, context: Context): void {
+  #rollBackBoot(error: DwcpError, context: Context): void {
     const { storage, boot } = this.#options;
-    const tookBack = context.completion<void>(() => ({ type: 'tookBack', error }));
-    context.effect(() => undoBoot(storage, boot, tookBack));
+    const onRolledBack = context.completion<void>(() => ({ type: 'tookBack', error }));
+    context.effect(() => undoBoot(storage, boot, onRolledBack));
   }
 
   #end(error: DwcpError, context: Context): void {
@@ -319,7 +322,7 @@ class Owner {
     return waiting;
   }
 
-  #expired({ id, done }: Proposal, context: Context): void {
+  #onProposalExpired({ id, done }: Proposal, context: Context): void {
     if (!this.#waiting.delete(id)) return;
     const error = new DwcpError(
       'ERR_DWCP_NO_QUORUM',
@@ -338,7 +341,7 @@ function answerOf(bytes: Uint8Array): Outcome<OwnershipAnswer> {
   return succeeded(answer);
 }
 
-function betweenEras(): DwcpError {
+function betweenErasError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_NO_QUORUM',
     'the cluster cannot take requests yet: an earlier change to its voters or consensus protocol is still waiting for the voters to sign it',
@@ -348,7 +351,7 @@ function betweenEras(): DwcpError {
   );
 }
 
-function cloned({ host, dataDir, boot }: OwnerOptions): DwcpError {
+function clonedDirectoryError({ host, dataDir, boot }: OwnerOptions): DwcpError {
   return new DwcpError(
     'ERR_DWCP_STORAGE',
     `the data directory ${dataDir} is a copy: the cluster has already seen the agent of "${host}" start from another data directory (agent start number ${boot.bootCount} or later)`,
@@ -358,7 +361,7 @@ function cloned({ host, dataDir, boot }: OwnerOptions): DwcpError {
   );
 }
 
-function noPlace({ host }: OwnerOptions): DwcpError {
+function hostLimitError({ host }: OwnerOptions): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `"${host}" cannot join: the cluster has reached its limit of known hosts`,

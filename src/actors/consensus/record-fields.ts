@@ -27,9 +27,9 @@ export class Records {
     try {
       fields = JSON.parse(new TextDecoder().decode(bytes));
     } catch {
-      throw damaged(key);
+      throw corruptRecordError(key);
     }
-    if (typeof fields !== 'object' || fields === null) throw damaged(key);
+    if (typeof fields !== 'object' || fields === null) throw corruptRecordError(key);
     return fields as Readonly<Record<string, unknown>>;
   }
 }
@@ -38,7 +38,7 @@ export function encode(fields: object): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(fields));
 }
 
-export function damaged(key: string): DwcpError {
+export function corruptRecordError(key: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
     `the agent's saved state "${key}" in the data directory cannot be read`,

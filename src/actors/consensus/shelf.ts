@@ -16,9 +16,9 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { readJson } from '../../util/input/json.ts';
 import type { Work } from '../../util/slices.ts';
 import type { AppliedLog } from './applied-log.ts';
-import { notTaken } from './change-errors.ts';
+import { changeRejectedError } from './change-errors.ts';
 
-export interface ShelfParts {
+export interface ShelfDependencies {
   readonly self: string;
   readonly ownership: Pick<Ownership, 'propose'>;
   readonly applied: Pick<AppliedLog, 'machine'>;
@@ -36,7 +36,7 @@ export interface DocumentKind<T> {
    * `own` value. If so, this host proposes that draft instead, because under PBFT a document
    * changes only when enough voters submit identical text.
    */
-  readonly seconds?: (own: T, draft: T, voter: string) => boolean;
+  readonly seconds?: (ownDocument: T, draft: T, voter: string) => boolean;
 }
 
 const TIMEOUT_MS = 10_000;
@@ -52,14 +52,14 @@ interface Parsed<T> {
 const parsedByKind = new WeakMap<object, Parsed<unknown>>();
 
 export class Shelf<T> {
-  readonly #parts: ShelfParts;
+  readonly #dependencies: ShelfDependencies;
   readonly #kind: DocumentKind<T>;
   readonly #parsed: Parsed<T>;
   /** What the changes that are under way will add to the documents. */
   #pendingBytes = 0;
 
-  constructor(parts: ShelfParts, kind: DocumentKind<T>) {
-    this.#parts = parts;
+  constructor(dependencies: ShelfDependencies, kind: DocumentKind<T>) {
+    this.#dependencies = dependencies;
     this.#kind = kind;
     const parsed = parsedByKind.get(kind) ?? { values: new WeakMap(), lists: new WeakMap() };
     parsedByKind.set(kind, parsed);
@@ -67,7 +67,7 @@ export class Shelf<T> {
   }
 
   document(name: string): LoggedDocument | undefined {
-    return this.#parts.applied.machine.documents.byKey.get(this.#kind.prefix + name);
+    return this.#dependencies.applied.machine.documents.byKey.get(this.#kind.prefix + name);
   }
 
   /**
@@ -85,8 +85,8 @@ export class Shelf<T> {
    */
   all(): ReadonlyMap<string, T> {
     const documents = this.#documents();
-    const known = this.#parsed.lists.get(documents);
-    if (known !== undefined) return known;
+    const cachedList = this.#parsed.lists.get(documents);
+    if (cachedList !== undefined) return cachedList;
     const all = new Map<string, T>();
     for (const [name, document] of documents) {
       const value = this.#valueOf(document);
@@ -115,7 +115,7 @@ export class Shelf<T> {
   }
 
   #documents(): Documents {
-    return this.#parts.applied.machine.documents.withPrefix(this.#kind.prefix);
+    return this.#dependencies.applied.machine.documents.withPrefix(this.#kind.prefix);
   }
 
   #valueOf(document: LoggedDocument): T | null {
@@ -126,7 +126,7 @@ export class Shelf<T> {
 
   /** Completes once this host has applied everything that was committed before the call. */
   catchUp(done: Completion<void>): void {
-    this.#propose({ type: 'barrier', host: this.#parts.self }, done);
+    this.#propose({ type: 'barrier', host: this.#dependencies.self }, done);
   }
 
   /**
@@ -146,27 +146,30 @@ export class Shelf<T> {
    * the log has a later revision than the one this host sees now.
    */
   put(name: string, value: T | null, done: Completion<void>, purpose?: Purpose): void {
-    const about = this.#about(name);
+    const about = this.#commandFieldsFor(name);
     const text = value === null ? null : this.#textOf(about.key, value);
     const sizeBytes = text === null ? 0 : LoggedDocument.of(about.key, 0, text, []).sizeBytes;
     const addedBytes = sizeBytes - (this.document(name)?.sizeBytes ?? 0);
-    this.#proposeIfRoom({ type: 'put', ...about, text }, addedBytes, purpose, done);
+    this.#proposeWithinQuota({ type: 'put', ...about, text }, addedBytes, purpose, done);
   }
 
   annotate(name: string, note: string, done: Completion<void>): void {
-    const command = { type: 'annotate', ...this.#about(name), note } as const;
-    this.#proposeIfRoom(command, note.length, undefined, done);
+    const command = { type: 'annotate', ...this.#commandFieldsFor(name), note } as const;
+    this.#proposeWithinQuota(command, note.length, undefined, done);
   }
 
-  #proposeIfRoom(
+  #proposeWithinQuota(
     command: DocumentCommand,
     addedBytes: number,
     purpose: Purpose | undefined,
     done: Completion<void>,
   ): void {
-    const { documents, upgrade, charter } = this.#parts.applied.machine;
+    const { documents, upgrade, eraVoting } = this.#dependencies.applied.machine;
     if (addedBytes <= 0 || !upgrade.isLatest) return this.#propose(command, done);
-    const limitBytes = quotaBytes(purpose ?? this.#kind.purpose ?? 'operator', charter.era.engine);
+    const limitBytes = quotaBytes(
+      purpose ?? this.#kind.purpose ?? 'operator',
+      eraVoting.era.engine,
+    );
     const totalBytes = documents.sizeBytes + this.#pendingBytes + addedBytes;
     if (totalBytes > limitBytes) return done(failed(quotaFull(limitBytes, [])));
     this.#pendingBytes += addedBytes;
@@ -176,19 +179,19 @@ export class Shelf<T> {
     });
   }
 
-  #about(name: string) {
+  #commandFieldsFor(name: string) {
     const revision = this.document(name)?.revision ?? 0;
-    return { host: this.#parts.self, key: this.#kind.prefix + name, revision };
+    return { host: this.#dependencies.self, key: this.#kind.prefix + name, revision };
   }
 
   #textOf(key: string, value: T): string {
-    const { self, applied } = this.#parts;
-    const seconded = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
+    const { self, applied } = this.#dependencies;
+    const matchingDraft = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
       const draft = host === self ? null : this.#parse(text ?? '');
       return draft !== null && this.#kind.seconds?.(value, draft, host);
     });
     return JSON.stringify(
-      seconded ? this.#parse(seconded.text ?? '') : this.#kind.schema.parse(value),
+      matchingDraft ? this.#parse(matchingDraft.text ?? '') : this.#kind.schema.parse(value),
     );
   }
 
@@ -197,7 +200,7 @@ export class Shelf<T> {
   }
 
   #propose(command: DocumentCommand, done: Completion<void>): void {
-    this.#parts.ownership.propose(command, TIMEOUT_MS, (outcome) => {
+    this.#dependencies.ownership.propose(command, TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
       done(answer.ok ? succeeded(undefined) : failed(this.#explain(answer.code, command)));
@@ -205,9 +208,9 @@ export class Shelf<T> {
   }
 
   #explain(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
-    const { self, applied } = this.#parts;
+    const { self, applied } = this.#dependencies;
     if (code === 'unknownVm') {
-      const hosts = applied.machine.notUpgraded().join(', ');
+      const hosts = applied.machine.hostsNotUpgraded().join(', ');
       const what = `dwcp must be upgraded on more hosts: VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
       const hint =
         'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
@@ -229,11 +232,11 @@ export class Shelf<T> {
         },
       );
     }
-    if (code !== 'full') return notTaken(code);
+    if (code !== 'full') return changeRejectedError(code);
     const { upgrade } = applied.machine;
     return quotaFull(
       upgrade.isLatest ? DOCUMENT_BYTES_MAX : FORMAT_3_CHARS_MAX,
-      upgrade.waitsFor(),
+      upgrade.hostsBlockingUpgrade(),
     );
   }
 }

@@ -7,16 +7,21 @@ import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
-import { AppliedLog, type Beginning, type ReplicaHooks } from './applied-log.ts';
+import { AppliedLog, type EraStart, type ReplicaHooks } from './applied-log.ts';
 import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
-import type { EngineParts } from './engine.ts';
+import type { EngineDependencies } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import { type ClusterGate, OwnerPort } from './owner-port.ts';
-import { dismissed, keepJoined, type LogPosition, type OwnerBoot } from './owner-records.ts';
+import {
+  hostRemovedError,
+  type LogPosition,
+  type OwnerBoot,
+  storeJoined,
+} from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
 
-export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
+export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
   readonly host: string;
   /** The initial voters. Empty until this host has learned about its cluster. */
   readonly voters: readonly string[];
@@ -32,7 +37,7 @@ export interface SpawnOwnerOptions extends Pick<EngineParts, 'flags'> {
   /**
    * The initial state of the replicated log. The default is that of a new cluster that uses Raft.
    */
-  readonly beginning?: Beginning;
+  readonly beginning?: EraStart;
   /**
    * Whether this host's name in `machine` refers to the host as it was before it left and rejoined
    * with an empty data directory.
@@ -70,7 +75,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   };
   let departing: ActorRef<DepartureMessage> | null = null;
   const position = (): LogPosition => {
-    return { era: log.machine.charter.era.number, index: log.group().appliedIndex };
+    return { era: log.machine.eraVoting.era.number, index: log.group().appliedIndex };
   };
   // Whether the applied state describes this host rather than an earlier one of the same name. A
   // host that was removed and rejoined replays its own earlier removal, and must ignore it.
@@ -84,7 +89,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
       machine.hosts.wasDismissed(host) && log.outvotedAt === null && isAboutThisHost();
     return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
   };
-  const lookForDeparture = (): void => {
+  const checkForDeparture = (): void => {
     const { isDismissed, vote } = facts();
     if (isDismissed || vote === 'released') departing?.tell({ type: 'look' });
   };
@@ -92,36 +97,47 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (status?.phase === 'halted') return onHalt(diskFailed(dataDir, status.problem));
     const { machine } = log;
     if (isHalted || !isAboutThisHost()) return;
-    const known = machine.bootOf(host);
+    const recordedBoot = machine.bootOf(host);
     // If the replicated log has counted more starts of this host than we have, another agent is
     // running on a copy of our data directory, so this agent must stop. If the stop message is
     // dropped by a full mailbox, it is sent again after the next log entry.
-    if (known !== null && known.bootCount > boot.bootCount) owner?.tell({ type: 'superseded' });
-    lookForDeparture();
-    upgrade.look();
+    if (recordedBoot !== null && recordedBoot.bootCount > boot.bootCount)
+      owner?.tell({ type: 'superseded' });
+    checkForDeparture();
+    upgrade.check();
   });
-  const upgrade = new UpgradeWatch({ ...options, log, tell: (news) => owner?.tell(news) });
+  const upgrade = new UpgradeWatch({ ...options, log, tell: (message) => owner?.tell(message) });
   departing = spawner.spawn(departureActor({ host, log, storage, facts, onHalt }));
   const replica = options.spawnReplica(log.hooks(), log);
   const onBegun = (): void => {
     log.hasCaughtUp = true;
-    upgrade.look();
+    upgrade.check();
   };
   // Runs when the log rejects this host as unknown. If the log records its removal, shut down as a
   // removed host. Otherwise the log may be another cluster's, so halt without killing any VM.
   const onDismissed = (): void =>
-    facts().isDismissed ? lookForDeparture() : onHalt(dismissed(host));
+    facts().isDismissed ? checkForDeparture() : onHalt(hostRemovedError(host));
   const joined = (done: Completion<void>): void => {
     isJoined = true;
     joinedAt = position();
-    keepJoined(storage, joinedAt, done);
+    storeJoined(storage, joinedAt, done);
   };
-  const parts = { host, dataDir, boot, isJoined, storage, replica, onBegun, onDismissed, onHalt };
+  const dependencies = {
+    host,
+    dataDir,
+    boot,
+    isJoined,
+    storage,
+    replica,
+    onBegun,
+    onDismissed,
+    onHalt,
+  };
   const actor = spawner.spawn(
     ownerActor({
-      ...parts,
+      ...dependencies,
       isRejoining: options.isRejoining === true,
-      keepJoined: joined,
+      storeJoined: joined,
       expectsUpgrade: () => upgrade.isExpected,
     }),
   );

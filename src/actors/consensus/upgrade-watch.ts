@@ -9,9 +9,9 @@ import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { OwnerMessage } from './owner.ts';
 import type { ClusterGate } from './owner-port.ts';
-import { barOlderReleases } from './owner-records.ts';
+import { lockOutOlderReleases } from './owner-records.ts';
 
-export interface UpgradeWatchParts {
+export interface UpgradeWatchDependencies {
   readonly host: string;
   readonly log: AppliedLog;
   readonly storage: Storage;
@@ -20,13 +20,13 @@ export interface UpgradeWatchParts {
 }
 
 export class UpgradeWatch {
-  readonly #parts: UpgradeWatchParts;
+  readonly #dependencies: UpgradeWatchDependencies;
   #isProposed = false;
   /** The format with which the data directory is marked. */
-  #marked = 0;
+  #markedFormat = 0;
 
-  constructor(parts: UpgradeWatchParts) {
-    this.#parts = parts;
+  constructor(dependencies: UpgradeWatchDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /**
@@ -34,22 +34,22 @@ export class UpgradeWatch {
    * release, and has only to record that in the log.
    */
   get isExpected(): boolean {
-    const { log, gate } = this.#parts;
+    const { log, gate } = this.#dependencies;
     if (log.machine.isUpgraded || gate === undefined) return false;
-    return log.machine.upgrade.waitsFor().every((host) => gate.isUpgraded(host));
+    return log.machine.upgrade.hostsBlockingUpgrade().every((host) => gate.isUpgraded(host));
   }
 
   /** Call after every entry, and after every change of the replica's status. */
-  look(): void {
-    const { log, storage, tell } = this.#parts;
+  check(): void {
+    const { log, storage, tell } = this.#dependencies;
     const { isUpgraded, upgrade } = log.machine;
     const { format } = upgrade;
-    if (isUpgraded && this.#marked < format) {
-      this.#marked = format;
+    if (isUpgraded && this.#markedFormat < format) {
+      this.#markedFormat = format;
       tell({ type: 'upgradeOver' });
-      barOlderReleases(storage, format, (barred) => {
+      lockOutOlderReleases(storage, format, (outcome) => {
         // If marking the data directory against older releases failed, retry after the next entry.
-        if (!barred.ok) this.#marked = 0;
+        if (!outcome.ok) this.#markedFormat = 0;
       });
     }
     if (upgrade.isLatest || this.#isProposed || !this.#isDue()) return;
@@ -61,10 +61,11 @@ export class UpgradeWatch {
   }
 
   #isDue(): boolean {
-    const { host, log } = this.#parts;
-    const { hosts, charter, upgrade } = log.machine;
-    if (!log.hasCaughtUp || charter.carried !== null) return false;
-    if (hosts.get(host)?.seat !== 'voter' || upgrade.waitsFor().length > 0) return false;
+    const { host, log } = this.#dependencies;
+    const { hosts, eraVoting, upgrade } = log.machine;
+    if (!log.hasCaughtUp || eraVoting.passedProposal !== null) return false;
+    if (hosts.get(host)?.seat !== 'voter' || upgrade.hostsBlockingUpgrade().length > 0)
+      return false;
     // Wait until no removed host is still a voter. It may run an older release, and the upgrade
     // would cut its links while its vote is still needed.
     const { status } = log;

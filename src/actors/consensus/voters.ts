@@ -15,19 +15,22 @@ export function votersOf({
 }: Pick<StartNodeOptions, 'id' | 'peers' | 'group'>): readonly string[] {
   if (group?.join === true) {
     if (group.voters.length > 0)
-      throw refused('cannot be combined with group.join: it is only for bootstrapping a cluster');
+      throw invalidVotersError(
+        'cannot be combined with group.join: it is only for bootstrapping a cluster',
+      );
     return [];
   }
   const hosts = [id, ...peers.map((peer) => peer.id)];
-  const named = group?.voters ?? [];
-  const voters = named.length === 0 ? hosts : named;
-  if (new Set(voters).size < voters.length) throw refused('names a host twice');
-  const stranger = voters.find((voter) => !hosts.includes(voter));
-  if (stranger !== undefined) throw refused(`names "${stranger}", which is not a peer of "${id}"`);
+  const groupVoters = group?.voters ?? [];
+  const voters = groupVoters.length === 0 ? hosts : groupVoters;
+  if (new Set(voters).size < voters.length) throw invalidVotersError('names a host twice');
+  const unknownVoter = voters.find((voter) => !hosts.includes(voter));
+  if (unknownVoter !== undefined)
+    throw invalidVotersError(`names "${unknownVoter}", which is not a peer of "${id}"`);
   return [...voters].sort();
 }
 
-function refused(why: string): DwcpError {
+function invalidVotersError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `group.voters ${why}`, {
     hint: 'List the initial voters once each, identically on all of them. Each must be this host or one of its peers.',
   });

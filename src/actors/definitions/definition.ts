@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { withoutConfinement } from '../../hypervisors/qemu/confinement/confinement.ts';
 import { TEMPLATES_MAX } from '../../hypervisors/qemu/disks/templates.ts';
 import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
-import { backingFilesIn } from '../../hypervisors/qemu/launch/replace-image.ts';
+import { findBackingFiles } from '../../hypervisors/qemu/launch/replace-image.ts';
 import { checkPeerArguments } from '../../hypervisors/qemu/launch-arguments.ts';
 import { definedTaps } from '../../hypervisors/qemu/network/defined-taps.ts';
 import {
@@ -19,12 +19,12 @@ import { DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import type { StoredSpec, Template, VmSpec } from '../../ports/vms.ts';
 import { domainFacts } from '../../protocols/libvirt/definition.ts';
 import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
-import type { Doubt } from '../../protocols/recovery/unconfirmed.ts';
+import type { UnconfirmedReason } from '../../protocols/recovery/unconfirmed.ts';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
-import { amount, checked, name, text } from '../schemas.ts';
+import { amount, name, text, validate } from '../schemas.ts';
 
 export interface Definition {
   readonly spec: StoredSpec;
@@ -40,7 +40,7 @@ export interface Definition {
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
   readonly autostart?: boolean | undefined;
   /** Why the VM starts only after `dwcp vm confirm`. */
-  readonly unconfirmed?: Doubt | undefined;
+  readonly unconfirmed?: UnconfirmedReason | undefined;
   /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
   readonly templates?: readonly Template[] | undefined;
 }
@@ -83,7 +83,7 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
 
 export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
   const hint = 'Shorten its description or metadata, or name directories with --shared-disk.';
-  return checked(domainSchema, spec, `the definition of "${vm}"`, hint);
+  return validate(domainSchema, spec, `the definition of "${vm}"`, hint);
 }
 
 export const DEFINITIONS: DocumentKind<Definition> = {
@@ -102,23 +102,23 @@ export const DEFINITIONS: DocumentKind<Definition> = {
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
   // voter's host, and it may be based on an older revision of the VM's disk history.
-  seconds: (own, { spec, images, disks, autostart, unconfirmed }, voter) =>
-    unconfirmed === own.unconfirmed &&
-    (autostart ?? false) === (own.autostart ?? false) &&
-    JSON.stringify(spec) === JSON.stringify(own.spec) &&
-    (own.images === null ? images === null : images?.host === voter) &&
-    (disks?.areCurrent ?? false) === (own.disks?.areCurrent ?? false) &&
-    (disks?.revision ?? 0) <= (own.disks?.revision ?? 0),
+  seconds: (ownDefinition, { spec, images, disks, autostart, unconfirmed }, voter) =>
+    unconfirmed === ownDefinition.unconfirmed &&
+    (autostart ?? false) === (ownDefinition.autostart ?? false) &&
+    JSON.stringify(spec) === JSON.stringify(ownDefinition.spec) &&
+    (ownDefinition.images === null ? images === null : images?.host === voter) &&
+    (disks?.areCurrent ?? false) === (ownDefinition.disks?.areCurrent ?? false) &&
+    (disks?.revision ?? 0) <= (ownDefinition.disks?.revision ?? 0),
 };
 
 /**
  * Validates a VM's spec, and throws a `DwcpError` if it is invalid. Called when the VM is defined,
  * and again by the host that starts it.
  */
-export function acceptSpec(said: unknown): VmSpec {
-  const spec = checked(specSchema, said, 'the definition', HINT);
+export function acceptSpec(submittedSpec: unknown): VmSpec {
+  const spec = validate(specSchema, submittedSpec, 'the definition', HINT);
   if (spec.kind === 'memory') return spec;
-  for (const arg of withoutConfinement(spec.args)) refuseUnportable(arg);
+  for (const arg of withoutConfinement(spec.args)) checkArgumentPortable(arg);
   definedTaps(spec.args);
   for (const file of readCommandLine(spec.args).flatMap(writtenFiles)) {
     if (!/^(?:\/|[\w+]+:)/.test(file)) {
@@ -145,7 +145,7 @@ export function acceptSpec(said: unknown): VmSpec {
 /** The images that a VM with these arguments writes to. */
 export function topFilesOf(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
-  const backingFiles = backingFilesIn(options);
+  const backingFiles = findBackingFiles(options);
   return options.flatMap(writtenFiles).filter((file) => !backingFiles.includes(file));
 }
 
@@ -153,8 +153,8 @@ const factsBySpec = new WeakMap<StoredSpec, VmFacts>();
 
 /** Throws a `DwcpError` for a damaged definition. */
 export function factsOf(vm: string, spec: StoredSpec): VmFacts {
-  const known = factsBySpec.get(spec);
-  const facts = known?.name === vm ? known : readFacts(vm, spec);
+  const cachedFacts = factsBySpec.get(spec);
+  const facts = cachedFacts?.name === vm ? cachedFacts : readFacts(vm, spec);
   factsBySpec.set(spec, facts);
   return facts;
 }
@@ -192,7 +192,7 @@ export function checkImages(vm: string, { images }: Definition, host: string, ep
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }
 
-function refuseUnportable(arg: string): void {
+function checkArgumentPortable(arg: string): void {
   try {
     checkPeerArguments([arg]);
   } catch (cause) {

@@ -1,25 +1,25 @@
 /** Validates `CallOptions`, which may come from plain JavaScript. */
-import { accept, type Form, record } from '../../util/input/form.ts';
+import { record, type Validator, validateInput } from '../../util/input/validator.ts';
 import type { CallOptions } from '../../util/open-calls.ts';
 
-const timeout: Form<number> = {
+const timeout: Validator<number> = {
   allowed: 'a number of milliseconds, 0 or more',
   read: (value) => (typeof value === 'number' && value >= 0 ? value : null),
 };
 
-const abortSignal: Form<AbortSignal> = {
+const abortSignal: Validator<AbortSignal> = {
   allowed: 'an AbortSignal',
   read: (value) => (value instanceof AbortSignal ? value : null),
 };
 
 export function acceptCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
-  const { signal, timeoutMs = defaultTimeoutMs } = accept(
+  const { signal, timeoutMs = defaultTimeoutMs } = validateInput(
     record,
     'the options of the call',
     options,
   );
   return {
-    signal: signal === undefined ? undefined : accept(abortSignal, 'signal', signal),
-    timeoutMs: timeoutMs === undefined ? undefined : accept(timeout, 'timeoutMs', timeoutMs),
+    signal: signal === undefined ? undefined : validateInput(abortSignal, 'signal', signal),
+    timeoutMs: timeoutMs === undefined ? undefined : validateInput(timeout, 'timeoutMs', timeoutMs),
   };
 }

@@ -10,7 +10,7 @@ type Report = (thrown: unknown) => void;
 type Listener<T> = Partial<Observer<T>> | ((value: T) => void) | null;
 
 /** `name` says which observable this is, such as "events$". */
-export function guarded<T>(
+export function guardObservable<T>(
   source: Observable<T>,
   name: string,
   onException: (error: DwcpError) => void,

@@ -3,9 +3,9 @@ import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import { assert } from '../../util/assert.ts';
 import type { Protocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';
+import type { EmbedderDependencies } from './dependencies.ts';
 import { EmbedderDocuments } from './documents/facade.ts';
 import { EachVm } from './each-vm/facade.ts';
-import type { EmbedderParts } from './parts.ts';
 import { StartupGate, startupGates } from './startup-gate.ts';
 import { EmbedderStreams, type StreamsSettings } from './streams/facade.ts';
 
@@ -22,10 +22,10 @@ export class EmbedderServices {
 
   /** Throws if an actor's definition is invalid. */
   constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
-    this.#actors = new EmbedderActors(options.actors ?? [], (parts, scheduler) => {
+    this.#actors = new EmbedderActors(options.actors ?? [], (dependencies, scheduler) => {
       const { succession } = this.#actors;
-      this.#eachVm = new EachVm(parts, { scheduler, gate: this.gate, succession });
-      parts.view.preparations = this.#eachVm;
+      this.#eachVm = new EachVm(dependencies, { scheduler, gate: this.gate, succession });
+      dependencies.view.preparations = this.#eachVm;
     });
     this.#streams = new EmbedderStreams(options, this.#actors.succession);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
@@ -34,14 +34,14 @@ export class EmbedderServices {
   }
 
   /** Returns the public interface. The embedder's actors start after the current call stack. */
-  start(parts: EmbedderParts): EmbedderApi {
+  start(dependencies: EmbedderDependencies): EmbedderApi {
     assert(this.#eachVm !== null, "the embedder's protocols have been spawned");
-    startupGates.set(parts.node, this.gate);
+    startupGates.set(dependencies.node, this.gate);
     return {
-      actor: this.#actors.start(parts),
-      eachVm: this.#eachVm.start(parts),
-      ...this.#documents.start(parts, this.#actors.succession),
-      streams: this.#streams.start(parts),
+      actor: this.#actors.start(dependencies),
+      eachVm: this.#eachVm.start(dependencies),
+      ...this.#documents.start(dependencies, this.#actors.succession),
+      streams: this.#streams.start(dependencies),
     };
   }
 
@@ -53,8 +53,8 @@ export class EmbedderServices {
   async stop(): Promise<void> {
     this.#eachVm?.stop();
     // Streams go first, so that their peers hear of a stop, and not of an actor's aborted signal.
-    const told = [this.#documents.stop(), this.#streams.stop()];
+    const stopResults = [this.#documents.stop(), this.#streams.stop()];
     this.#actors.stop();
-    await Promise.all(told);
+    await Promise.all(stopResults);
   }
 }

@@ -36,12 +36,14 @@ export class Succession {
    * registered again. It may guess, because the alternative is to refuse the call.
    */
   markNamed(): IsSuperseded {
-    return mark(() => (this.#running ? [this.#running] : [...this.#inBackground.values()]));
+    return createSupersededCheck(() =>
+      this.#running ? [this.#running] : [...this.#inBackground.values()],
+    );
   }
 
   /** The same for something of which there may be many. A wrong guess would end another's work. */
   markUnnamed(): IsSuperseded {
-    return mark(() => (this.#running ? [this.#running] : []));
+    return createSupersededCheck(() => (this.#running ? [this.#running] : []));
   }
 
   /** The result gives the actor's latest outage, once the instance on the stack has crashed. */
@@ -83,7 +85,7 @@ export class Succession {
   }
 }
 
-function mark(possibleCallers: () => readonly Caller[]): IsSuperseded {
+function createSupersededCheck(possibleCallers: () => readonly Caller[]): IsSuperseded {
   const makers = possibleCallers();
   return () =>
     possibleCallers().some(

@@ -10,12 +10,12 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
-import type { PeerNews } from '../router.ts';
-import type { EraParts } from './open.ts';
+import type { PeerEvent } from '../router.ts';
+import type { EraDependencies } from './open.ts';
 
 export const KEYS_PATH = 'keys';
 
-type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
+type KeyExchangeOptions = Pick<EraDependencies, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
 /**
@@ -23,7 +23,7 @@ type KeyExchangeOptions = Pick<EraParts, 'pbft' | 'digest'> &
  * already runs PBFT, only `newcomer` is asked, because the replicated log has the other hosts'
  * keys, even those of dead hosts.
  */
-interface Collect {
+interface CollectRequest {
   readonly type: 'collect';
   readonly hosts: readonly string[];
   readonly newcomer: string | null;
@@ -31,17 +31,17 @@ interface Collect {
 }
 
 export type KeyExchangeMessage =
-  | PeerNews
-  | Collect
+  | PeerEvent
+  | CollectRequest
   | { readonly type: 'timer' }
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> };
 
 type Context = ActorContext<KeyExchangeMessage>;
 
-const AGAIN_US = 500_000;
+const RETRY_INTERVAL_US = 500_000;
 const TIMEOUT_US = 5_000_000;
 /** An empty body requests the peer's key. Any other body carries a key. */
-const QUESTION = new Uint8Array();
+const KEY_REQUEST = new Uint8Array();
 
 export function keyExchangeActor(
   options: KeyExchangeOptions,
@@ -60,12 +60,12 @@ export function keyExchangeActor(
 class KeyExchange {
   readonly #options: KeyExchangeOptions;
   #keyring: Keyring | 'closed' | 'opening' = 'closed';
-  readonly #askers = new Set<string>();
-  #asked:
-    | (Collect & {
-        readonly heard: Map<string, VoterKey>;
+  readonly #requestingPeers = new Set<string>();
+  #activeRequest:
+    | (CollectRequest & {
+        readonly receivedKeys: Map<string, VoterKey>;
         readonly untilUs: number;
-        againUs: number;
+        retryAtUs: number;
       })
     | null = null;
 
@@ -75,10 +75,16 @@ class KeyExchange {
 
   receive(message: KeyExchangeMessage, context: Context): void {
     if (message.type === 'linkUp' || message.type === 'linkDown') return;
-    if (message.type === 'envelope') this.#hear(message.peer, message.envelope.body ?? QUESTION);
+    if (message.type === 'envelope')
+      this.#onMessage(message.peer, message.envelope.body ?? KEY_REQUEST);
     if (message.type === 'collect') {
       const nowUs = context.nowUs();
-      this.#asked = { ...message, heard: new Map(), untilUs: nowUs + TIMEOUT_US, againUs: nowUs };
+      this.#activeRequest = {
+        ...message,
+        receivedKeys: new Map(),
+        untilUs: nowUs + TIMEOUT_US,
+        retryAtUs: nowUs,
+      };
     }
     if (message.type === 'keys') {
       if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
@@ -86,9 +92,9 @@ class KeyExchange {
     }
     if (this.#keyring === 'closed') return this.#open(context);
     if (this.#keyring === 'opening') return;
-    for (const peer of this.#askers)
+    for (const peer of this.#requestingPeers)
       this.#send(peer, dwcp.PbftCard.encode(this.#keyring.own).finish());
-    this.#askers.clear();
+    this.#requestingPeers.clear();
     this.#collect(this.#keyring, context);
   }
 
@@ -99,40 +105,40 @@ class KeyExchange {
     pbft.openKeys(groupOf(log.machine.hosts.initialVoters, digest), done);
   }
 
-  #hear(peer: string, body: Uint8Array): void {
-    if (body.length === 0) return void this.#askers.add(peer);
-    if (typeof this.#keyring === 'string' || !this.#asked?.hosts.includes(peer)) return;
+  #onMessage(peer: string, body: Uint8Array): void {
+    if (body.length === 0) return void this.#requestingPeers.add(peer);
+    if (typeof this.#keyring === 'string' || !this.#activeRequest?.hosts.includes(peer)) return;
     const voterKey = decodeVoterKey(body);
     if (voterKey?.nodeId === peer && this.#keyring.problemOf(voterKey) === null)
-      this.#asked.heard.set(peer, voterKey);
+      this.#activeRequest.receivedKeys.set(peer, voterKey);
   }
 
   #collect({ own, initialVoters }: Keyring, context: Context): void {
-    const asked = this.#asked;
-    if (asked === null) return;
-    const { era } = this.#options.log.machine.charter;
-    const ofEra = era.number === 1 ? (initialVoters ?? []) : era.voterKeys;
+    const request = this.#activeRequest;
+    if (request === null) return;
+    const { era } = this.#options.log.machine.eraVoting;
+    const eraVoterKeys = era.number === 1 ? (initialVoters ?? []) : era.voterKeys;
     const known = [
-      ...ofEra.filter(({ nodeId }) => nodeId !== asked.newcomer),
+      ...eraVoterKeys.filter(({ nodeId }) => nodeId !== request.newcomer),
       own,
-      ...asked.heard.values(),
+      ...request.receivedKeys.values(),
     ];
-    const voterKeys = asked.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
-    const missing = asked.hosts.filter((_, at) => voterKeys[at] === undefined);
+    const voterKeys = request.hosts.map((host) => known.find(({ nodeId }) => nodeId === host));
+    const missing = request.hosts.filter((_, at) => voterKeys[at] === undefined);
     const nowUs = context.nowUs();
-    if (missing.length === 0 || nowUs >= asked.untilUs) {
-      this.#asked = null;
-      return asked.done(
+    if (missing.length === 0 || nowUs >= request.untilUs) {
+      this.#activeRequest = null;
+      return request.done(
         missing.length === 0
           ? succeeded(voterKeys.filter((voterKey) => voterKey !== undefined))
-          : failed(noKeys(missing)),
+          : failed(missingKeysError(missing)),
       );
     }
-    if (nowUs >= asked.againUs) {
-      for (const host of missing) this.#send(host, QUESTION);
-      asked.againUs = nowUs + AGAIN_US;
+    if (nowUs >= request.retryAtUs) {
+      for (const host of missing) this.#send(host, KEY_REQUEST);
+      request.retryAtUs = nowUs + RETRY_INTERVAL_US;
     }
-    context.setTimer('again', asked.againUs, { type: 'timer' });
+    context.setTimer('again', request.retryAtUs, { type: 'timer' });
   }
 
   #send(peer: string, body: Uint8Array): void {
@@ -148,7 +154,7 @@ function decodeVoterKey(body: Uint8Array): VoterKey | null {
   }
 }
 
-function noKeys(hosts: readonly string[]): DwcpError {
+function missingKeysError(hosts: readonly string[]): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',
     `consensus "pbft" needs the public key with which each voter signs its votes: ${hosts.join(', ')} did not send that key, so nothing was changed`,

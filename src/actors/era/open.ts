@@ -4,42 +4,42 @@
  */
 
 import type { EngineName } from '../../ports/ownership/types.ts';
-import type { Regime } from '../../protocols/consensus/hand-over.ts';
+import type { EraConfiguration } from '../../protocols/consensus/hand-over.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
-import { type Beginning, firstState } from '../consensus/applied-log.ts';
+import { createInitialMachine, type EraStart } from '../consensus/applied-log.ts';
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
   beginBoot,
   type OwnerBoot,
-  type OwnerPlace,
-  type OwnerSeat,
+  type StoredMembership,
+  type StoredReplicaIdentity,
 } from '../consensus/owner-records.ts';
 import { pbftEngine } from '../pbft/engine.ts';
-import type { PbftParts } from '../pbft/options.ts';
+import type { PbftDependencies } from '../pbft/options.ts';
 import { tooFewVoters } from '../pbft/status.ts';
-import { type RaftParts, raftEngine } from '../raft/engine.ts';
+import { type RaftDependencies, raftEngine } from '../raft/engine.ts';
 import { type EraRecord, readEra } from './record.ts';
 
 /** The dependencies of both consensus engines, because the cluster can switch between them. */
-export interface EraParts extends RaftParts {
-  readonly pbft: PbftParts;
+export interface EraDependencies extends RaftDependencies {
+  readonly pbft: PbftDependencies;
 }
 
-const ENGINES: Readonly<Record<EngineName, Engine<EraParts>>> = {
+const ENGINES: Readonly<Record<EngineName, Engine<EraDependencies>>> = {
   raft: raftEngine,
   pbft: pbftEngine,
 };
 
 export interface OpenedEra {
   readonly record: EraRecord;
-  readonly regime: Regime;
-  readonly beginning: Beginning;
+  readonly eraConfiguration: EraConfiguration;
+  readonly beginning: EraStart;
   readonly engine: OpenedEngine;
 }
 
 export interface OpenedGroup {
-  readonly boot: OwnerBoot & OwnerPlace;
+  readonly boot: OwnerBoot & StoredMembership;
   readonly era: OpenedEra;
 }
 
@@ -49,21 +49,21 @@ export interface OpenedGroup {
  * cluster instead of bootstrapping it.
  */
 export function openGroup(
-  parts: EraParts,
+  dependencies: EraDependencies,
   voters: readonly string[],
   engine: EngineName,
   done: Completion<OpenedGroup>,
 ): void {
-  readEra(parts.storage, (record) => {
+  readEra(dependencies.storage, (record) => {
     if (!record.ok) return done(record);
     const handOver = record.value.chain.at(-1)?.handOver;
     const refusal = handOver === undefined && engine === 'pbft' ? tooFewVoters(voters) : null;
     if (refusal !== null) return done(failed(refusal));
-    const isInitialVoter = handOver === undefined && voters.includes(parts.host);
-    beginBoot({ ...parts, voters: isInitialVoter ? voters : null }, (boot) => {
+    const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
+    beginBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, (boot) => {
       if (!boot.ok) return done(boot);
-      const { initialVoters, seat } = boot.value;
-      const regime = handOver ?? {
+      const { initialVoters, replicaIdentity } = boot.value;
+      const eraConfiguration = handOver ?? {
         era: 1,
         engine,
         initialVoters: initialVoters ?? [],
@@ -71,30 +71,45 @@ export function openGroup(
       };
       // A host that joined under the name of a removed initial voter must not take over that
       // voter's replica number.
-      const isNamesake = regime.era === 1 && !boot.value.isInitialVoter;
+      const isNamesake = eraConfiguration.era === 1 && !boot.value.isInitialVoter;
       const namesake = isNamesake
-        ? initialVoterNumbers(regime.initialVoters).get(parts.host)
+        ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
         : undefined;
       const own = { ...record.value, namesake: namesake ?? record.value.namesake };
-      openEra(parts, own, regime, (seat?.era ?? 1) === regime.era ? seat : null, (era) => {
-        done(era.ok ? succeeded({ boot: boot.value, era: era.value }) : era);
-      });
+      openEra(
+        dependencies,
+        own,
+        eraConfiguration,
+        (replicaIdentity?.era ?? 1) === eraConfiguration.era ? replicaIdentity : null,
+        (era) => {
+          done(era.ok ? succeeded({ boot: boot.value, era: era.value }) : era);
+        },
+      );
     });
   });
 }
 
 export function openEra(
-  parts: EraParts,
+  dependencies: EraDependencies,
   record: EraRecord,
-  regime: Regime,
-  seat: OwnerSeat | null,
+  eraConfiguration: EraConfiguration,
+  replicaIdentity: StoredReplicaIdentity | null,
   done: Completion<OpenedEra>,
 ): void {
-  const { initialVoters, engine } = regime;
+  const { initialVoters, engine } = eraConfiguration;
   const beginning =
-    regime.era === 1 ? { initialVoters, engine } : { initialVoters, lastState: record.state };
-  const place = { initialVoters, first: firstState(beginning), namesake: record.namesake, seat };
-  ENGINES[engine](parts, place, (opened) => {
-    done(opened.ok ? succeeded({ record, regime, beginning, engine: opened.value }) : opened);
+    eraConfiguration.era === 1
+      ? { initialVoters, engine }
+      : { initialVoters, lastState: record.state };
+  const place = {
+    initialVoters,
+    first: createInitialMachine(beginning),
+    namesake: record.namesake,
+    replicaIdentity,
+  };
+  ENGINES[engine](dependencies, place, (opened) => {
+    done(
+      opened.ok ? succeeded({ record, eraConfiguration, beginning, engine: opened.value }) : opened,
+    );
   });
 }

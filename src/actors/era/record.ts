@@ -19,7 +19,7 @@ export interface EraRecord extends InheritedState {
 
 const KEY = 'era/present';
 
-export function keepEra(
+export function storeEra(
   storage: Storage,
   { chain, state, namesake }: EraRecord,
   done: Completion<void>,
@@ -36,10 +36,10 @@ export function keepEra(
  * certificate chain is empty.
  */
 export function readEra(storage: Storage, done: Completion<EraRecord>): void {
-  storage.list(KEY, (listed) => {
-    if (!listed.ok) return done(listed);
+  storage.list(KEY, (listing) => {
+    if (!listing.ok) return done(listing);
     const { chain, state, namesake } = dwcp.EraRecord.decode(
-      listed.value[0]?.value ?? new Uint8Array(),
+      listing.value[0]?.value ?? new Uint8Array(),
     );
     done(
       succeeded({

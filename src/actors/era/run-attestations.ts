@@ -11,16 +11,16 @@ import {
   signatureToWire,
   voterKeyFromWire,
 } from '../../protocols/consensus/hand-over.ts';
-import { type EngineParts, type EngineWiring, groupOf } from '../consensus/engine.ts';
-import type { PbftParts } from '../pbft/options.ts';
+import { type EngineDependencies, type EngineWiring, groupOf } from '../consensus/engine.ts';
+import type { PbftDependencies } from '../pbft/options.ts';
 
 interface RunAttestationsOptions
-  extends Pick<EngineParts, 'digest'>,
+  extends Pick<EngineDependencies, 'digest'>,
     Pick<EngineWiring, 'log' | 'report'> {
-  readonly pbft: Pick<PbftParts, 'openKeys'>;
+  readonly pbft: Pick<PbftDependencies, 'openKeys'>;
 }
 
-const DOMAIN = 'dwcp-runs-1';
+const SIGNATURE_DOMAIN = 'dwcp-runs-1';
 
 export class SignedRunAttestations implements RunAttestations {
   readonly #options: RunAttestationsOptions;
@@ -60,7 +60,7 @@ export class SignedRunAttestations implements RunAttestations {
   }
 
   get #isVerifying(): boolean {
-    return this.#options.log.machine.charter.era.engine === 'pbft';
+    return this.#options.log.machine.eraVoting.era.engine === 'pbft';
   }
 
   get #group(): string {
@@ -80,7 +80,7 @@ export class SignedRunAttestations implements RunAttestations {
       return {
         host,
         text: JSON.stringify([
-          DOMAIN,
+          SIGNATURE_DOMAIN,
           this.#group,
           vm,
           isOpen ? epoch + 1 : epoch,

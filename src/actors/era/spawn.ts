@@ -8,20 +8,20 @@ import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { auditorActor, DIGEST_PATH } from '../consensus/auditor.ts';
-import { busy } from '../consensus/change-errors.ts';
-import { outdatedDirectory } from '../consensus/cluster-errors.ts';
-import { IntroductionKeeper } from '../consensus/cluster-records.ts';
+import { changeInProgressError } from '../consensus/change-errors.ts';
+import { outdatedDirectoryError } from '../consensus/cluster-errors.ts';
+import { IntroductionStore } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
 import { Gatekeeper, INTRODUCTION_PATH } from '../consensus/gatekeeper.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { OwnerMessage } from '../consensus/owner.ts';
-import { keepExcluded } from '../consensus/owner-records.ts';
+import { storeExcluded } from '../consensus/owner-records.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
-import type { PeerNews } from '../router.ts';
+import type { PeerEvent } from '../router.ts';
 import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
-import type { EraParts, OpenedGroup } from './open.ts';
+import type { EraDependencies, OpenedGroup } from './open.ts';
 import { SignedRunAttestations } from './run-attestations.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
 import { ERA_PATH, successorActor } from './successor.ts';
@@ -29,7 +29,7 @@ import { EngineSwitch } from './switch.ts';
 import { VerifyingOwnership } from './verifying-ownership.ts';
 
 export interface SpawnGroupOptions
-  extends EraParts,
+  extends EraDependencies,
     OpenedGroup,
     Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
     Pick<StewardOptions, 'trust' | 'quarantineAt'> {
@@ -46,13 +46,13 @@ export interface SpawnedGroup {
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */
   readonly forceEra: (machine: OwnershipMachine, done: Completion<void>) => void;
   /** Message routes by path prefix. Each of these protocols retransmits lost messages itself. */
-  readonly routes: Readonly<Record<string, ActorRef<PeerNews>>>;
+  readonly routes: Readonly<Record<string, ActorRef<PeerEvent>>>;
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
   const { host, boot, era, electionMs, send, report, onHalt } = options;
   const { known, history, outvotedAt } = boot.cluster;
-  const keeper = new IntroductionKeeper(options.storage, ({ code, message }) =>
+  const keeper = new IntroductionStore(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
   let { isExcluded } = boot;
@@ -61,18 +61,18 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     send,
     known,
     start: { directoryId: known.directoryId, bootCount: boot.bootCount, history },
-    keep: (news) => keeper.keep(news),
-    seat: () => engines.seat,
+    storeIntroduction: (message) => keeper.store(message),
+    replicaIdentity: () => engines.replicaIdentity,
     isExcluded,
     onExcluded: (ownedVms) => {
-      log.keepOnly(ownedVms);
+      log.killVmsExcept(ownedVms);
       if (isExcluded) return;
-      keepExcluded(options.storage, ({ ok }) => {
+      storeExcluded(options.storage, ({ ok }) => {
         isExcluded = ok;
       });
     },
-    onOutdated: (witness) => {
-      const error = outdatedDirectory(host, options.dataDir, witness);
+    onOutdated: (startReport) => {
+      const error = outdatedDirectoryError(host, options.dataDir, startReport);
       owner.actor.tell({ type: 'outdated', error });
     },
   });
@@ -90,7 +90,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   const owner = spawnOwner(actors, {
     ...options,
     gate,
-    voters: era.regime.initialVoters,
+    voters: era.eraConfiguration.initialVoters,
     beginning: era.beginning,
     isJoined: boot.isJoined,
     isRejoining: boot.isRejoining,
@@ -121,8 +121,8 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     replica: engines,
     owner: owner.actor,
     forceEra: (machine, done) => {
-      const told = successor.tell({ type: 'force', machine, done });
-      if (told !== 'accepted') done(failed(busy('a change of era')));
+      const tellResult = successor.tell({ type: 'force', machine, done });
+      if (tellResult !== 'accepted') done(failed(changeInProgressError('a change of era')));
     },
     routes: {
       replica: engines,

@@ -16,32 +16,32 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import {
-  busy,
-  distrusting,
-  leaderless,
-  needless,
-  notTaken,
-  unfinished,
+  changeInProgressError,
+  changeRejectedError,
+  changeTimeoutError,
+  noLeaderError,
+  notNeededUnderRaftError,
+  untrustedHostsError,
 } from '../consensus/change-errors.ts';
 import type { Conviction, EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { readConvictions } from '../pbft/evidence.ts';
 import type { KeyExchangeMessage } from './key-exchange.ts';
+import type { EraDependencies } from './open.ts';
 import {
-  consentMissing,
-  type Draft,
-  describeMotion,
+  consentMissingError,
+  describeProposal,
   draftOf,
   type EraChange,
+  hostsNeedingKeys,
   isInForce,
-  keyedHosts,
+  type ProposalDraft,
   refusalOf,
-} from './motions.ts';
-import type { EraParts } from './open.ts';
+} from './proposals.ts';
 import type { VerifyingOwnership } from './verifying-ownership.ts';
 
 export interface StewardOptions
-  extends Pick<EraParts, 'host' | 'storage' | 'pbft'>,
+  extends Pick<EraDependencies, 'host' | 'storage' | 'pbft'>,
     Pick<EngineWiring, 'log' | 'report'> {
   readonly trust: 'all' | 'none';
   readonly quarantineAt: number;
@@ -65,8 +65,8 @@ export type StewardMessage =
   | { readonly type: 'answered'; readonly outcome: Outcome<void> }
   | { readonly type: 'look' | 'lookForOwnEnd' | 'review' };
 
-interface UnderWay {
-  readonly draft: Draft;
+interface ActiveChange {
+  readonly draft: ProposalDraft;
   readonly why: string;
   /**
    * The number of the current replicated log (era), which this change will replace with a new log.
@@ -81,7 +81,7 @@ type Context = ActorContext<StewardMessage>;
 /** The timeout for a proposal. It leaves PBFT enough time to replace an unresponsive primary. */
 const TIMEOUT_MS = 15_000;
 const WATCH_US = 25_000_000;
-const LOOK_EVERY_US = 20_000;
+const POLL_INTERVAL_US = 20_000;
 const REVIEW_EVERY_US = 2_000_000;
 
 export function stewardActor(options: StewardOptions): SpawnOptions<Steward, StewardMessage> {
@@ -99,7 +99,7 @@ export function stewardActor(options: StewardOptions): SpawnOptions<Steward, Ste
 class Steward {
   readonly #options: StewardOptions;
   readonly #reputation: Reputation;
-  #underWay: UnderWay | null = null;
+  #activeChange: ActiveChange | null = null;
   /** Why the last automatic switch to PBFT failed, kept so that each reason is logged only once. */
   #obstacle = '';
 
@@ -122,11 +122,11 @@ class Steward {
           ? this.#consent(message.outcome.value, context)
           : this.#end(message.outcome);
       case 'answered':
-        return message.outcome.ok ? this.#look(context) : this.#end(message.outcome);
+        return message.outcome.ok ? this.#poll(context) : this.#end(message.outcome);
       case 'look':
-        return this.#look(context);
+        return this.#poll(context);
       case 'lookForOwnEnd':
-        return this.#lookForOwnEnd(context);
+        return this.#pollOwnRemoval(context);
       case 'suspected':
         this.#reputation.suspect(message.host, message.reason, context.nowUs());
         return this.#review(context);
@@ -141,10 +141,10 @@ class Steward {
 
   #change(change: GroupChange, done: Completion<void>, context: Context): void {
     const { host, log } = this.#options;
-    const { era } = log.machine.charter;
+    const { era } = log.machine.eraVoting;
     if (change.type !== 'vouch' && change.type !== 'withdraw')
       return this.#begin(change, done, context);
-    if (era.engine === 'raft') return done(failed(needless(change.type)));
+    if (era.engine === 'raft') return done(failed(notNeededUnderRaftError(change.type)));
     if (change.type === 'withdraw')
       return this.#propose({ type: 'withdraw', era: era.number, host }, done);
     const { vm, host: inFavourOf } = change;
@@ -161,54 +161,56 @@ class Steward {
     if (
       change.type === 'consensus' &&
       isInForce(draft, machine) &&
-      machine.charter.carried === null
+      machine.eraVoting.passedProposal === null
     )
       return done(succeeded(undefined));
     const refusal = this.#refusal(draft);
     if (refusal !== null) return done(failed(refusal));
     const why =
       (change.type === 'consensus' && change.why) ||
-      `"dwcp group ${describeMotion(draft)}" on ${host}`;
-    this.#underWay = {
+      `"dwcp group ${describeProposal(draft)}" on ${host}`;
+    this.#activeChange = {
       draft,
       why,
       done,
-      era: machine.charter.era.number,
+      era: machine.eraVoting.era.number,
       untilUs: context.nowUs() + WATCH_US,
     };
     const collected = context.completion<readonly VoterKey[]>((outcome) => ({
       type: 'collected',
       outcome,
     }));
-    const told = keys.tell({
+    const tellResult = keys.tell({
       type: 'collect',
-      hosts: keyedHosts(draft, machine),
+      hosts: hostsNeedingKeys(draft, machine),
       newcomer: draft.adds,
       done: collected,
     });
-    if (told !== 'accepted') collected(failed(busy('an exchange of voting keys')));
+    if (tellResult !== 'accepted')
+      collected(failed(changeInProgressError('an exchange of voting keys')));
   }
 
-  #refusal(draft: Draft): DwcpError | null {
+  #refusal(draft: ProposalDraft): DwcpError | null {
     const { host, log, links, trust, ownership } = this.#options;
     const distrust = reasonToDistrust(host, trust, ownership.reputes);
-    if (draft.engine === 'raft' && distrust !== null) return distrusting(distrust);
-    if (this.#underWay !== null) return busy(describeMotion(this.#underWay.draft));
+    if (draft.engine === 'raft' && distrust !== null) return untrustedHostsError(distrust);
+    if (this.#activeChange !== null)
+      return changeInProgressError(describeProposal(this.#activeChange.draft));
     const { leader, problem } = log.group();
-    if (leader === null) return leaderless(problem);
+    if (leader === null) return noLeaderError(problem);
     return refusalOf(draft, log.machine, (other) => other === host || links.has(other));
   }
 
   #consent(voterKeys: readonly VoterKey[], context: Context): void {
-    if (this.#underWay === null) return;
-    const { draft, era, why } = this.#underWay;
+    if (this.#activeChange === null) return;
+    const { draft, era, why } = this.#activeChange;
     const { host, pbft } = this.#options;
     const answered = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
     this.#propose(
       { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, voterKeys } },
       answered,
     );
-    this.#lookForOwnEnd(context);
+    this.#pollOwnRemoval(context);
   }
 
   /**
@@ -216,38 +218,42 @@ class Steward {
    * then reports success. Polling is needed because a removed host never sees the next leader, and
    * may get no reply to its proposal.
    */
-  #lookForOwnEnd(context: Context): void {
+  #pollOwnRemoval(context: Context): void {
     const { host, log } = this.#options;
-    if (this.#underWay?.draft.removes?.host !== host) return;
+    if (this.#activeChange?.draft.removes?.host !== host) return;
     if (log.isLeaving) return this.#end(succeeded(undefined));
-    context.setTimer('ownEnd', context.nowUs() + LOOK_EVERY_US, { type: 'lookForOwnEnd' });
+    context.setTimer('ownEnd', context.nowUs() + POLL_INTERVAL_US, { type: 'lookForOwnEnd' });
   }
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
     this.#options.ownership.propose(command, TIMEOUT_MS, (outcome: Outcome<OwnershipAnswer>) => {
       if (!outcome.ok) return done(outcome);
-      done(outcome.value.ok ? succeeded(undefined) : failed(notTaken(outcome.value.code)));
+      done(
+        outcome.value.ok ? succeeded(undefined) : failed(changeRejectedError(outcome.value.code)),
+      );
     });
   }
 
-  #look(context: Context): void {
-    if (this.#underWay === null) return;
-    const { draft, era, untilUs } = this.#underWay;
+  #poll(context: Context): void {
+    if (this.#activeChange === null) return;
+    const { draft, era, untilUs } = this.#activeChange;
     const { host, log } = this.#options;
-    const missing = consentMissing(host, log.machine);
+    const missing = consentMissingError(host, log.machine);
     if (missing !== null) return this.#end(failed(missing));
-    if (log.machine.charter.era.number > era && log.group().leader !== null) {
+    if (log.machine.eraVoting.era.number > era && log.group().leader !== null) {
       return this.#end(
-        isInForce(draft, log.machine) ? succeeded(undefined) : failed(notTaken('eraOver')),
+        isInForce(draft, log.machine)
+          ? succeeded(undefined)
+          : failed(changeRejectedError('eraOver')),
       );
     }
-    if (context.nowUs() >= untilUs) return this.#end(failed(unfinished()));
-    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+    if (context.nowUs() >= untilUs) return this.#end(failed(changeTimeoutError()));
+    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'look' });
   }
 
   #end(outcome: Outcome<void>): void {
-    this.#underWay?.done(outcome);
-    this.#underWay = null;
+    this.#activeChange?.done(outcome);
+    this.#activeChange = null;
   }
 
   /**
@@ -256,14 +262,14 @@ class Steward {
    */
   #review(context: Context): void {
     const { host, trust, log, ownership, report } = this.#options;
-    const { hosts, charter } = log.machine;
-    const reputes = this.#reputation.list(context.nowUs());
-    ownership.reputes = reputes.filter((each) => each.host !== host && hosts.has(each.host));
-    if (reputes.length === 0 && trust === 'all') return;
+    const { hosts, eraVoting } = log.machine;
+    const reputations = this.#reputation.list(context.nowUs());
+    ownership.reputes = reputations.filter((each) => each.host !== host && hosts.has(each.host));
+    if (reputations.length === 0 && trust === 'all') return;
     context.setTimer('review', context.nowUs() + REVIEW_EVERY_US, { type: 'review' });
     const why = reasonToDistrust(host, trust, ownership.reputes);
-    if (why === null || charter.era.engine === 'pbft' || this.#underWay !== null) return;
-    const tried: Completion<void> = (outcome) => {
+    if (why === null || eraVoting.era.engine === 'pbft' || this.#activeChange !== null) return;
+    const onAttemptDone: Completion<void> = (outcome) => {
       if (outcome.ok || outcome.error.message === this.#obstacle) return;
       this.#obstacle = outcome.error.message;
       report(
@@ -271,6 +277,6 @@ class Steward {
         `cannot switch the cluster from raft to pbft yet: ${this.#obstacle}`,
       );
     };
-    this.#begin({ type: 'consensus', engine: 'pbft', why }, tried, context);
+    this.#begin({ type: 'consensus', engine: 'pbft', why }, onAttemptDone, context);
   }
 }

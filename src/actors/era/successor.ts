@@ -9,24 +9,24 @@ import {
   Succession,
   type SuccessionInput,
 } from '../../protocols/consensus/succession.ts';
-import { namesAfter } from '../../protocols/ownership/charter.ts';
+import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
-import { type AppliedLog, firstState } from '../consensus/applied-log.ts';
+import { type AppliedLog, createInitialMachine } from '../consensus/applied-log.ts';
 import { RestartNeeded } from '../consensus/cluster-errors.ts';
 import { type EngineWiring, groupOf } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
-import type { PeerNews } from '../router.ts';
-import { type EraParts, type OpenedEra, type OpenedGroup, openEra } from './open.ts';
-import { keepEra } from './record.ts';
+import type { PeerEvent } from '../router.ts';
+import { type EraDependencies, type OpenedEra, type OpenedGroup, openEra } from './open.ts';
+import { storeEra } from './record.ts';
 import type { EngineSwitch } from './switch.ts';
 
 export const ERA_PATH = 'era';
 
 export interface SuccessorOptions
-  extends EraParts,
+  extends EraDependencies,
     Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
   readonly boot: OpenedGroup['boot'];
   readonly log: AppliedLog;
@@ -34,7 +34,7 @@ export interface SuccessorOptions
 }
 
 /** Begins the next era from `machine`, without a quorum. Completes once that is durable. */
-interface Forcing {
+interface ForceRequest {
   readonly type: 'force';
   readonly machine: OwnershipMachine;
   readonly done: Completion<void>;
@@ -44,8 +44,8 @@ interface Forcing {
 const LINGER_US = 300_000;
 
 type SuccessorMessage =
-  | PeerNews
-  | Forcing
+  | PeerEvent
+  | ForceRequest
   | { readonly type: 'keptForced'; readonly outcome: Outcome<void> }
   | { readonly type: 'ended' | 'timer' | 'restart' }
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> }
@@ -76,24 +76,24 @@ class Successor {
    */
   #running: { readonly core: Succession; readonly signer: Keyring } | null = null;
   #isWoken = false;
-  #forcing: Forcing | null = null;
+  #forceRequest: ForceRequest | null = null;
   /** Buffers each peer's latest message while the keys are loading. */
-  readonly #early = new Map<string, SuccessionInput>();
+  readonly #bufferedInputs = new Map<string, SuccessionInput>();
 
   constructor(options: SuccessorOptions, context: Context) {
     this.#options = options;
     let endedEra = 0;
-    const look = (): void => {
-      const { era, carried } = options.log.machine.charter;
-      if (carried === null || era.number === endedEra) return;
+    const checkForNewEra = (): void => {
+      const { era, passedProposal } = options.log.machine.eraVoting;
+      if (passedProposal === null || era.number === endedEra) return;
       endedEra = era.number;
       // Send this actor the message through `completion`, because a full mailbox would drop an
       // ordinary message.
       context.completion<void>(() => ({ type: 'ended' }))(succeeded(undefined));
     };
-    options.log.entryListeners.push(look);
-    context.effect(look);
-    if (options.engines.era.regime.era > 1) this.#wake(context);
+    options.log.entryListeners.push(checkForNewEra);
+    context.effect(checkForNewEra);
+    if (options.engines.era.eraConfiguration.era > 1) this.#wake(context);
   }
 
   receive(message: SuccessorMessage, context: Context): void {
@@ -102,19 +102,19 @@ class Successor {
         this.#wake(context);
         return this.#handOver(context);
       case 'envelope':
-        return this.#hear(message.peer, message.envelope, context);
+        return this.#onMessage(message.peer, message.envelope, context);
       case 'keys':
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
         return this.#run(message.outcome.value.keyring, context);
       case 'opened':
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
-        return this.#entered(message.outcome.value, context);
+        return this.#onEraEntered(message.outcome.value, context);
       case 'force':
-        this.#forcing = message;
+        this.#forceRequest = message;
         this.#wake(context);
         return this.#force(context);
       case 'keptForced':
-        this.#forcing?.done(message.outcome);
+        this.#forceRequest?.done(message.outcome);
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
         return context.setTimer('restart', context.nowUs() + LINGER_US, { type: 'restart' });
       case 'restart':
@@ -126,12 +126,12 @@ class Successor {
     }
   }
 
-  #hear(peer: string, { body }: dwcp.IEnvelope, context: Context): void {
+  #onMessage(peer: string, { body }: dwcp.IEnvelope, context: Context): void {
     const message = decode(body ?? new Uint8Array());
     if (message === null) return;
     const input = { type: 'message', peer, message } as const;
     if (this.#running !== null) return this.#step(input, context);
-    this.#early.set(peer, input);
+    this.#bufferedInputs.set(peer, input);
     this.#wake(context);
   }
 
@@ -145,26 +145,26 @@ class Successor {
 
   #run(signer: Keyring, context: Context): void {
     const { host: self, engines, digest } = this.#options;
-    const { regime, record: inherited } = engines.era;
+    const { eraConfiguration, record: inherited } = engines.era;
     this.#running = {
       signer,
-      core: new Succession({ self, regime, heritage: inherited, signer, digest }),
+      core: new Succession({ self, eraConfiguration, inheritedState: inherited, signer, digest }),
     };
     for (const peer of engines.links) this.#step({ type: 'linkUp', peer }, context);
-    for (const input of this.#early.values()) this.#step(input, context);
-    this.#early.clear();
+    for (const input of this.#bufferedInputs.values()) this.#step(input, context);
+    this.#bufferedInputs.clear();
     this.#handOver(context);
     this.#force(context);
   }
 
   #force(context: Context): void {
-    if (this.#forcing === null) return;
+    if (this.#forceRequest === null) return;
     const { host, digest } = this.#options;
-    const { machine } = this.#forcing;
+    const { machine } = this.#forceRequest;
     const state = machine.encode();
     const handOver = {
       initialVoters: machine.hosts.initialVoters,
-      era: machine.charter.era.number,
+      era: machine.eraVoting.era.number,
       engine: 'raft',
       voters: machine.hosts.voters(),
       signers: [host],
@@ -177,14 +177,14 @@ class Successor {
 
   #handOver(context: Context): void {
     const { log, digest } = this.#options;
-    const { charter, hosts } = log.machine;
-    if (charter.carried === null) return;
+    const { eraVoting, hosts } = log.machine;
+    if (eraVoting.passedProposal === null) return;
     const state = log.machine.encode();
     const handOver = {
       initialVoters: hosts.initialVoters,
-      era: charter.era.number + 1,
-      engine: charter.carried.engine,
-      voters: namesAfter(hosts.voters(), charter.carried),
+      era: eraVoting.era.number + 1,
+      engine: eraVoting.passedProposal.engine,
+      voters: applyMembershipChange(hosts.voters(), eraVoting.passedProposal),
       signers: hosts.voters(),
       digest: digest(state),
       stateBytes: state.length,
@@ -194,7 +194,7 @@ class Successor {
 
   #step(input: SuccessionInput, context: Context): void {
     for (const effect of this.#running?.core.step({ ...input, nowUs: context.nowUs() }) ?? []) {
-      if (effect.type === 'enter') this.#enter(effect.heritage, context);
+      if (effect.type === 'enter') this.#enterEra(effect.inheritedState, context);
       else if (effect.type === 'setTimer')
         context.setTimer('again', effect.atUs, { type: 'timer' });
       else {
@@ -204,27 +204,27 @@ class Successor {
     }
   }
 
-  #enter(inherited: InheritedState, context: Context): void {
-    const regime = inherited.chain.at(-1)?.handOver;
-    assert(regime !== undefined, 'entering an era needs a certificate');
+  #enterEra(inherited: InheritedState, context: Context): void {
+    const eraConfiguration = inherited.chain.at(-1)?.handOver;
+    assert(eraConfiguration !== undefined, 'entering an era needs a certificate');
     const record = {
       ...inherited,
-      namesake: this.#namesakeIn(regime.initialVoters, inherited.state),
+      namesake: this.#findNamesakeNumber(eraConfiguration.initialVoters, inherited.state),
     };
     const { storage, boot, log, engines } = this.#options;
     const isForced = inherited.chain.some(
-      ({ handOver }) => handOver.isForced && handOver.era > engines.era.regime.era,
+      ({ handOver }) => handOver.isForced && handOver.era > engines.era.eraConfiguration.era,
     );
     // A recovery changes epochs under running migrations and starts. A restart ends all of those,
     // and checks every VM against the log. A host that has never been a member has none.
     if (isForced && (boot.isJoined || log.hasCaughtUp)) {
-      const kept = context.completion<void>((outcome) => ({ type: 'keptForced', outcome }));
-      return keepEra(storage, record, kept);
+      const stored = context.completion<void>((outcome) => ({ type: 'keptForced', outcome }));
+      return storeEra(storage, record, stored);
     }
     const opened = context.completion<OpenedEra>((outcome) => ({ type: 'opened', outcome }));
-    keepEra(storage, record, (kept) => {
-      if (kept.ok) openEra(this.#options, record, regime, null, opened);
-      else opened(kept);
+    storeEra(storage, record, (stored) => {
+      if (stored.ok) openEra(this.#options, record, eraConfiguration, null, opened);
+      else opened(stored);
     });
   }
 
@@ -232,16 +232,16 @@ class Successor {
    * The replica number of an earlier host that had this host's name, or null. If this host has
    * never joined, any record of its name in the state must belong to such a host.
    */
-  #namesakeIn(initialVoters: readonly string[], lastState: Uint8Array): number | null {
+  #findNamesakeNumber(initialVoters: readonly string[], lastState: Uint8Array): number | null {
     const { host, boot, log } = this.#options;
-    const first = firstState({ initialVoters, lastState });
+    const first = createInitialMachine({ initialVoters, lastState });
     const hasBegun = [first, log.machine].some(
       (machine) => machine.bootOf(host)?.nonce === boot.nonce,
     );
     const hasPast =
       first.bootOf(host) !== null ||
       first.hosts.wasDismissed(host) ||
-      (first.charter.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
+      (first.eraVoting.era.engine === 'raft' && this.#hadOtherKey(initialVoters, lastState));
     return hasPast && !hasBegun && !boot.isJoined ? first.hosts.numberOf(host) : null;
   }
 
@@ -253,19 +253,19 @@ class Successor {
   #hadOtherKey(initialVoters: readonly string[], lastState: Uint8Array): boolean {
     const ended = new OwnershipMachine({ initialVoters });
     ended.restore(lastState);
-    const voterKey = ended.charter.era.voterKeys.find(
+    const voterKey = ended.eraVoting.era.voterKeys.find(
       ({ nodeId }) => nodeId === this.#options.host,
     );
     return voterKey !== undefined && voterKey.publicKey !== this.#running?.signer.own.publicKey;
   }
 
-  #entered(era: OpenedEra, context: Context): void {
+  #onEraEntered(era: OpenedEra, context: Context): void {
     const { engines, log, report } = this.#options;
     assert(this.#running !== null, 'the succession core is running');
     engines.changeTo(era, log);
-    const { number, engine, why } = log.machine.charter.era;
+    const { number, engine, why } = log.machine.eraVoting.era;
     report(
-      { era: number, engine, voters: era.regime.voters, why },
+      { era: number, engine, voters: era.eraConfiguration.voters, why },
       'a new era of the cluster began',
     );
     this.#run(this.#running.signer, context);

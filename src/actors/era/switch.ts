@@ -4,7 +4,7 @@
  * saves one hop per commit.
  */
 import type { dwcp } from '#wire';
-import type { OwnSeat } from '../../protocols/consensus/start-verdict.ts';
+import type { ReplicaIdentity } from '../../protocols/consensus/start-verdict.ts';
 import { encodeAnswer } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
@@ -44,9 +44,9 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     return this.#era;
   }
 
-  get seat(): OwnSeat | null {
-    const { engine, regime } = this.#era;
-    return engine.number === null ? null : { ...regime, number: engine.number };
+  get replicaIdentity(): ReplicaIdentity | null {
+    const { engine, eraConfiguration } = this.#era;
+    return engine.number === null ? null : { ...eraConfiguration, number: engine.number };
   }
 
   isOfNamesake(machine: OwnershipMachine): boolean {
@@ -54,7 +54,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
   }
 
   start(log: AppliedLog): this {
-    const { era } = this.#era.regime;
+    const { era } = this.#era.eraConfiguration;
     const { send, mayVote } = this.#wiring;
     const engine = this.#era.engine.spawn({
       ...this.#wiring,
@@ -86,22 +86,22 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     if (message.type === 'linkDown') this.links.delete(message.peer);
     if (message.type === 'envelope') {
       const era = Number(message.envelope.to?.split('/')[2] ?? 1);
-      if (era !== this.#era.regime.era || !this.#wiring.mayVote()) return 'dead';
+      if (era !== this.#era.eraConfiguration.era || !this.#wiring.mayVote()) return 'dead';
     }
     return this.#running?.engine.tell(message) ?? 'dead';
   }
 
   #propose(message: ReplicaCommand & { type: 'propose' }): TellResult {
-    if (this.#running === null || this.#running.log.machine.charter.carried !== null) {
+    if (this.#running === null || this.#running.log.machine.eraVoting.passedProposal !== null) {
       message.done(ERA_OVER);
       return 'accepted';
     }
     const done: Completion<Uint8Array> = (outcome) => {
       if (this.#unanswered.delete(done)) message.done(outcome);
     };
-    const told = this.#running.engine.tell({ ...message, done });
-    if (told === 'accepted') this.#unanswered.add(done);
-    return told;
+    const tellResult = this.#running.engine.tell({ ...message, done });
+    if (tellResult === 'accepted') this.#unanswered.add(done);
+    return tellResult;
   }
 
   #actorsOf(era: number): EngineWiring['actors'] {
@@ -112,7 +112,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
         const ref = actors.spawn({ ...options, name: `${options.name}.${era}` });
         // Opening a log is asynchronous, so an engine may spawn an actor after the engine has been
         // replaced. Stop such an actor at once.
-        if (era === this.#era.regime.era) this.#stops.push(() => actors.stop(ref));
+        if (era === this.#era.eraConfiguration.era) this.#stops.push(() => actors.stop(ref));
         else actors.stop(ref);
         return ref;
       },

@@ -15,15 +15,15 @@ import type {
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
-import { describeMotion } from './motions.ts';
+import { describeProposal } from './proposals.ts';
 
 /** How many frozen migrations are remembered. This is far more than a host runs at once. */
-const FENCES_MAX = 1024;
+const FROZEN_MIGRATIONS_MAX = 1024;
 
 interface WaitingCommit {
   readonly vm: string;
   readonly migrationId: string;
-  readonly again: () => void;
+  readonly retry: () => void;
 }
 
 export class VerifyingOwnership implements Ownership {
@@ -37,7 +37,7 @@ export class VerifyingOwnership implements Ownership {
    * Migrations whose VM is frozen but whose `fence` entry has not been proposed. Raft needs no such
    * entry, but the engine may change before the commit.
    */
-  #fences: readonly string[] = [];
+  #frozenMigrationIds: readonly string[] = [];
   /**
    * Migration commits that wait for the source to log that its VM is frozen. There is at most one
    * per incoming migration.
@@ -50,7 +50,7 @@ export class VerifyingOwnership implements Ownership {
     this.#inner = inner;
     this.#log = log;
     // When the consensus engine changes, this listener is called for every VM as well.
-    inner.onChange((_, now) => now !== null && this.#testify(now));
+    inner.onChange((_, now) => now !== null && this.#attestFrozen(now));
     log.entryListeners.push(() => this.#releaseCommits());
   }
 
@@ -59,10 +59,10 @@ export class VerifyingOwnership implements Ownership {
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
   ): void {
-    const repute = this.reputes.find(
+    const reputation = this.reputes.find(
       ({ host }) => command.type === 'prepare' && host === command.to,
     );
-    if (repute?.isQuarantined === true) return done(failed(quarantined(repute)));
+    if (reputation?.isQuarantined === true) return done(failed(hostQuarantinedError(reputation)));
     this.#inner.propose(command, timeoutMs, (outcome) => {
       const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
       if (code === 'notVouched' && command.type === 'claim') {
@@ -72,18 +72,20 @@ export class VerifyingOwnership implements Ownership {
         const vm = outcome.ok ? outcome.value.vm : null;
         const isRepeated = vm?.owner === command.host && vm.epoch === command.epoch + 1;
         return done(
-          isRepeated ? succeeded({ ok: true, vm }) : failed(this.#notVouched(command.vm)),
+          isRepeated ? succeeded({ ok: true, vm }) : failed(this.#notVouchedError(command.vm)),
         );
       }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
-      this.#commits.add({ ...command, again: () => this.propose(command, timeoutMs, done) });
+      this.#commits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
       this.#releaseCommits();
     });
   }
 
-  fenced(migrationId: string): void {
-    this.#fences = [...this.#fences, migrationId].slice(-FENCES_MAX);
-    if (this.#isVerifying) for (const vm of this.list()) this.#testify(vm);
+  recordFreeze(migrationId: string): void {
+    this.#frozenMigrationIds = [...this.#frozenMigrationIds, migrationId].slice(
+      -FROZEN_MIGRATIONS_MAX,
+    );
+    if (this.#isVerifying) for (const vm of this.list()) this.#attestFrozen(vm);
   }
 
   get(vm: string): VmOwnership | null {
@@ -111,10 +113,10 @@ export class VerifyingOwnership implements Ownership {
   }
 
   group(): GroupView {
-    const { era, backings, consentsNeeded: needed } = this.#log.machine.charter;
+    const { era, votesByProposal, votesNeeded: needed } = this.#log.machine.eraVoting;
     const { engine, number, sinceMs, why } = era;
-    const motions = backings.map((backing) => ({
-      what: describeMotion(backing[0].motion),
+    const proposals = votesByProposal.map((backing) => ({
+      what: describeProposal(backing[0].motion),
       by: backing.map(({ host }) => host),
       needed,
     }));
@@ -123,40 +125,40 @@ export class VerifyingOwnership implements Ownership {
       era: number,
       sinceMs: sinceMs || null,
       why,
-      motions,
+      motions: proposals,
       reputes: this.reputes,
     };
     return { ...this.#inner.group(), consensus };
   }
 
   get #isVerifying(): boolean {
-    return this.#log.machine.charter.era.engine === 'pbft';
+    return this.#log.machine.eraVoting.era.engine === 'pbft';
   }
 
   /**
    * Under PBFT, logs that this host has frozen a migrating VM (the `fence` entry). The result is
    * ignored: if the entry is lost, the destination cannot commit and the source aborts.
    */
-  #testify({ vm, epoch, owner, migration }: VmOwnership): void {
+  #attestFrozen({ vm, epoch, owner, migration }: VmOwnership): void {
     if (!this.#isVerifying || owner !== this.#self || migration === null) return;
     const inFavourOf = migration.migrationId;
-    if (!this.#fences.includes(inFavourOf)) return;
-    this.#fences = this.#fences.filter((id) => id !== inFavourOf);
+    if (!this.#frozenMigrationIds.includes(inFavourOf)) return;
+    this.#frozenMigrationIds = this.#frozenMigrationIds.filter((id) => id !== inFavourOf);
     this.#inner.propose({ type: 'fence', vm, epoch, host: owner, inFavourOf }, null, () => {});
   }
 
   #releaseCommits(): void {
     for (const commit of this.#commits) {
-      const { vm, migrationId, again } = commit;
+      const { vm, migrationId, retry } = commit;
       const isOpen = this.#isVerifying && this.get(vm)?.migration?.migrationId === migrationId;
-      if (isOpen && !this.#log.machine.testimonies.isFenced(vm, migrationId)) continue;
+      if (isOpen && !this.#log.machine.attestations.isFreezeAttested(vm, migrationId)) continue;
       this.#commits.delete(commit);
-      again();
+      retry();
     }
   }
 
-  #notVouched(vm: string): DwcpError {
-    const missing = this.#log.machine.testimonies.vouchesMissing(vm, this.#self);
+  #notVouchedError(vm: string): DwcpError {
+    const missing = this.#log.machine.attestations.vouchesMissing(vm, this.#self);
     return new DwcpError(
       'ERR_DWCP_CONSENT',
       `under consensus "pbft", other voters must confirm that the host that owns "${vm}" is powered off before another host may take the VM over`,
@@ -167,7 +169,7 @@ export class VerifyingOwnership implements Ownership {
   }
 }
 
-function quarantined({ host, convictedOf, suspectedOf }: HostRepute): DwcpError {
+function hostQuarantinedError({ host, convictedOf, suspectedOf }: HostRepute): DwcpError {
   const why =
     convictedOf === null
       ? `this host suspects it of misbehaving (${suspectedOf})`

@@ -1,8 +1,8 @@
 import type { Timer } from '../../ports/clock.ts';
 import { AssertionError, assert } from '../../util/assert.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
-import { type Letter, Mailbox } from './mailbox.ts';
-import type { ActorRuntime, Bell } from './runtime.ts';
+import { Mailbox, type MailboxEntry } from './mailbox.ts';
+import type { ActorRuntime, Waker } from './runtime.ts';
 import type {
   ActorContext,
   ActorRef,
@@ -14,7 +14,7 @@ import type {
 
 interface ArmedTimer<M> {
   readonly timer: Timer;
-  letter: Letter<M> | null;
+  mailboxEntry: MailboxEntry<M> | null;
 }
 
 /** A `Cell` (the runtime's record of one actor) with any state type and message type. */
@@ -36,7 +36,7 @@ export class Cell<S, M> implements ActorContext<M> {
   readonly parent: AnyCell | null;
   readonly name: string;
   readonly children: Map<string, AnyCell> = new Map();
-  readonly bell: Bell;
+  readonly waker: Waker;
   readonly mailbox: Mailbox<M>;
   /**
    * Set once the actor has been asked to stop. From then on `tell` refuses messages and returns
@@ -68,7 +68,7 @@ export class Cell<S, M> implements ActorContext<M> {
       tell: (message) => this.tell(message),
     };
     cells.set(this.self, this);
-    this.bell = runtime.makeBell(this);
+    this.waker = runtime.createWaker(this);
   }
 
   tell(message: M): TellResult {
@@ -80,18 +80,18 @@ export class Cell<S, M> implements ActorContext<M> {
       this.#deadLetter(message, 'full');
       return 'full';
     }
-    this.bell.ring();
+    this.waker.wake();
     return 'accepted';
   }
 
-  putReserved(message: M, timerId: string | null = null): Letter<M> | null {
+  putReserved(message: M, timerId: string | null = null): MailboxEntry<M> | null {
     if (this.stopping) {
       this.#deadLetter(message, 'dead');
       return null;
     }
-    const letter = this.mailbox.putReserved(message, timerId);
-    this.bell.ring();
-    return letter;
+    const mailboxEntry = this.mailbox.putReserved(message, timerId);
+    this.waker.wake();
+    return mailboxEntry;
   }
 
   /** Delivers at most `limit` messages. Returns true if more are queued. */
@@ -102,12 +102,12 @@ export class Cell<S, M> implements ActorContext<M> {
         continue;
       }
       const { value } = this.#state;
-      const letter = this.mailbox.take();
-      if (letter === null) return false;
-      if (letter.timerId !== null) this.#timers.delete(letter.timerId);
+      const mailboxEntry = this.mailbox.take();
+      if (mailboxEntry === null) return false;
+      if (mailboxEntry.timerId !== null) this.#timers.delete(mailboxEntry.timerId);
       this.#runtime.delivered();
       this.#runtime.run(this, () =>
-        this.#store(this.#options.behavior(value, letter.message, this)),
+        this.#store(this.#options.behavior(value, mailboxEntry.message, this)),
       );
     }
     return !this.stopping && this.mailbox.size > 0;
@@ -125,11 +125,15 @@ export class Cell<S, M> implements ActorContext<M> {
     } catch (error) {
       this.#runtime.report(this, error);
     }
-    for (let letter = this.mailbox.take(); letter !== null; letter = this.mailbox.take()) {
-      this.#deadLetter(letter.message, 'stopped');
-      this.#options.onUnread?.(letter.message);
+    for (
+      let mailboxEntry = this.mailbox.take();
+      mailboxEntry !== null;
+      mailboxEntry = this.mailbox.take()
+    ) {
+      this.#deadLetter(mailboxEntry.message, 'stopped');
+      this.#options.onUnread?.(mailboxEntry.message);
     }
-    this.bell.remove();
+    this.waker.remove();
     const terminated: Terminated = {
       path: this.self.path,
       incarnation: this.self.incarnation,
@@ -189,10 +193,10 @@ export class Cell<S, M> implements ActorContext<M> {
     this.#assertInTurn('setTimer');
     this.cancelTimer(id);
     const armed: ArmedTimer<M> = {
-      letter: null,
+      mailboxEntry: null,
       timer: this.#runtime.clock.setTimer(atUs, () => {
         if (this.#timers.get(id) !== armed) return;
-        armed.letter = this.putReserved(message, id);
+        armed.mailboxEntry = this.putReserved(message, id);
       }),
     };
     this.#timers.set(id, armed);
@@ -203,7 +207,7 @@ export class Cell<S, M> implements ActorContext<M> {
     if (armed === undefined) return;
     this.#timers.delete(id);
     armed.timer.cancel();
-    if (armed.letter !== null) this.mailbox.cancel(armed.letter);
+    if (armed.mailboxEntry !== null) this.mailbox.cancel(armed.mailboxEntry);
   }
 
   effect(run: () => void): void {

@@ -2,7 +2,7 @@
  * A message in an actor's mailbox. If it is cancelled, it stays in the queue and is skipped when
  * its turn comes.
  */
-export interface Letter<M> {
+export interface MailboxEntry<M> {
   readonly message: M;
   readonly reserved: boolean;
   /** The id of the timer that sent this message, if any. */
@@ -16,10 +16,10 @@ export interface Letter<M> {
  */
 export class Mailbox<M> {
   readonly #limit: number;
-  #letters: Letter<M>[] = [];
+  #entries: MailboxEntry<M>[] = [];
   #head = 0;
-  #ordinary = 0;
-  #live = 0;
+  #unreservedCount = 0;
+  #liveCount = 0;
 
   constructor(limit: number) {
     this.#limit = limit;
@@ -27,49 +27,49 @@ export class Mailbox<M> {
 
   /** Messages that will still be delivered. */
   get size(): number {
-    return this.#live;
+    return this.#liveCount;
   }
 
   /** Queues an ordinary message. Returns false, without queueing it, if the mailbox is full. */
   offer(message: M): boolean {
-    if (this.#ordinary >= this.#limit) return false;
-    this.#ordinary += 1;
+    if (this.#unreservedCount >= this.#limit) return false;
+    this.#unreservedCount += 1;
     this.#push({ message, reserved: false, timerId: null, cancelled: false });
     return true;
   }
 
-  putReserved(message: M, timerId: string | null = null): Letter<M> {
+  putReserved(message: M, timerId: string | null = null): MailboxEntry<M> {
     return this.#push({ message, reserved: true, timerId, cancelled: false });
   }
 
-  cancel(letter: Letter<M>): void {
-    if (letter.cancelled) return;
-    letter.cancelled = true;
-    this.#live -= 1;
+  cancel(entry: MailboxEntry<M>): void {
+    if (entry.cancelled) return;
+    entry.cancelled = true;
+    this.#liveCount -= 1;
   }
 
-  take(): Letter<M> | null {
+  take(): MailboxEntry<M> | null {
     for (;;) {
-      const letter = this.#letters[this.#head];
-      if (letter === undefined) return null;
+      const entry = this.#entries[this.#head];
+      if (entry === undefined) return null;
       this.#head += 1;
-      if (this.#head === this.#letters.length || this.#head >= 1024) {
-        this.#letters = this.#letters.slice(this.#head);
+      if (this.#head === this.#entries.length || this.#head >= 1024) {
+        this.#entries = this.#entries.slice(this.#head);
         this.#head = 0;
       }
-      if (letter.cancelled) continue;
+      if (entry.cancelled) continue;
       // Mark the message as cancelled now that it has left the queue, so that a later `cancel` of
       // it does not decrement `#live` a second time.
-      letter.cancelled = true;
-      this.#live -= 1;
-      if (!letter.reserved) this.#ordinary -= 1;
-      return letter;
+      entry.cancelled = true;
+      this.#liveCount -= 1;
+      if (!entry.reserved) this.#unreservedCount -= 1;
+      return entry;
     }
   }
 
-  #push(letter: Letter<M>): Letter<M> {
-    this.#letters.push(letter);
-    this.#live += 1;
-    return letter;
+  #push(entry: MailboxEntry<M>): MailboxEntry<M> {
+    this.#entries.push(entry);
+    this.#liveCount += 1;
+    return entry;
   }
 }

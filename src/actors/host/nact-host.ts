@@ -6,7 +6,7 @@
 import { dispatch, spawn, type spawnStateless, start, stop } from 'nact';
 import type { Clock } from '../../ports/clock.ts';
 import type { AnyCell } from './cell.ts';
-import { type ActorCrash, ActorRuntime, type Bell } from './runtime.ts';
+import { type ActorCrash, ActorRuntime, type Waker } from './runtime.ts';
 import type { ActorHost, DeadLetter } from './system.ts';
 
 export interface NactHostOptions {
@@ -34,7 +34,7 @@ export function createNactHost(options: NactHostOptions): ActorHost {
   let stopped = false;
   return new ActorRuntime({
     clock: options.clock,
-    makeBell: (cell) => new NactBell(system, cell),
+    createWaker: (cell) => new NactWaker(system, cell),
     onFatal: options.onFatal ?? exitOnFatal,
     onDeadLetter: options.onDeadLetter ?? (() => {}),
     onCrash: options.onCrash ?? (() => {}),
@@ -49,14 +49,14 @@ export function createNactHost(options: NactHostOptions): ActorHost {
 }
 
 type SystemRef = ReturnType<typeof start>;
-type DoorRef = ReturnType<typeof spawnStateless>;
+type NactActorRef = ReturnType<typeof spawnStateless>;
 
-class NactBell implements Bell {
-  readonly #door: DoorRef;
-  #rung = false;
+class NactWaker implements Waker {
+  readonly #nactActor: NactActorRef;
+  #isScheduled = false;
 
   constructor(system: SystemRef, cell: AnyCell) {
-    const parent = cell.parent === null ? system : (cell.parent.bell as NactBell).#door;
+    const parent = cell.parent === null ? system : (cell.parent.waker as NactWaker).#nactActor;
     // nact looks actors up by path. The name includes a number that is unique to this actor
     // instance, so that a late wake-up cannot reach a newer actor of the same name.
     const name = `${cell.name}!${cell.self.incarnation}`;
@@ -64,22 +64,24 @@ class NactBell implements Bell {
       // `#rung` means that a turn is already scheduled. It stays set while the actor runs, so that
       // messages which arrive and are handled during this turn do not schedule another, empty turn.
       const isMore = cell.turn(MESSAGES_PER_TURN);
-      this.#rung = false;
-      if (isMore) this.ring();
+      this.#isScheduled = false;
+      if (isMore) this.wake();
     };
     const onCrash = (_message: unknown, _error: unknown, context: { stop: symbol }): symbol =>
       context.stop;
-    this.#door = spawn(parent as never, turn as never, name, { onCrash } as never) as DoorRef;
+    this.#nactActor = spawn(parent as never, turn as never, name, {
+      onCrash,
+    } as never) as NactActorRef;
   }
 
-  ring(): void {
-    if (this.#rung) return;
-    this.#rung = true;
-    dispatch(this.#door, 'ring' as never);
+  wake(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    dispatch(this.#nactActor, 'ring' as never);
   }
 
   remove(): void {
-    stop(this.#door as never);
+    stop(this.#nactActor as never);
   }
 }
 

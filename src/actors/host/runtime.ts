@@ -7,16 +7,16 @@ import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions }
  * Schedules an actor to process its mailbox. This is the only part of the actor runtime that
  * differs between production (the nact library) and the simulator.
  */
-export interface Bell {
+export interface Waker {
   /** Schedules a call of the actor's `Cell.turn`. That call is never made synchronously. */
-  ring(): void;
+  wake(): void;
   /** Called once the actor has stopped, to release its scheduling resources. */
   remove(): void;
 }
 
 export interface RuntimeOptions {
   readonly clock: Clock;
-  readonly makeBell: (cell: AnyCell) => Bell;
+  readonly createWaker: (cell: AnyCell) => Waker;
   /** Called when an assertion fails. That is a bug in dwcp, after which no state can be trusted. */
   readonly onFatal: (error: Error) => void;
   readonly onDeadLetter: (letter: DeadLetter) => void;
@@ -80,8 +80,8 @@ export class ActorRuntime implements ActorHost {
 
   // ---- methods that `Cell` calls ----
 
-  makeBell(cell: AnyCell): Bell {
-    return this.#options.makeBell(cell);
+  createWaker(cell: AnyCell): Waker {
+    return this.#options.createWaker(cell);
   }
 
   nextIncarnation(): number {
@@ -110,7 +110,7 @@ export class ActorRuntime implements ActorHost {
     this.#cells.add(cell);
     // Schedule the new actor's first turn, which calls `initialState`. If that were called here, an
     // exception in it would crash the parent instead of the child.
-    cell.bell.ring();
+    cell.waker.wake();
     return cell.self;
   }
 

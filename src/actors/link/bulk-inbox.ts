@@ -19,7 +19,7 @@ export class BulkInbox {
     });
   }
 
-  handTo(target: (event: BulkStreamEvent) => void): void {
+  setTarget(target: (event: BulkStreamEvent) => void): void {
     this.#target = target;
     if (this.#closed !== null) target(this.#closed);
   }

@@ -27,21 +27,26 @@ export class LinkCalls {
    * Asks the host at `address` to open a link back to `own`, and completes with that host's name.
    * `peer` is the name to expect. It is null only when joining a cluster, as the name is unknown.
    */
-  call(address: HostPort, peer: string | null, own: HostPort, done: Completion<string>): void {
+  call(
+    address: HostPort,
+    peer: string | null,
+    ownAddress: HostPort,
+    done: Completion<string>,
+  ): void {
     const { control, nodeId } = this.#options;
     control.dial(address, peer, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const channel = outcome.value;
-      const linkCall = { host: own.host, port: own.port, joins: peer === null };
+      const linkCall = { host: ownAddress.host, port: ownAddress.port, joins: peer === null };
       let isRefused = false;
       channel.subscribe((event) => {
         if (isRefused) return;
         // The other host acknowledges our request for a link by closing the connection.
         if (event.type === 'closed') return done(succeeded(channel.peer));
-        if (!callIn(event.frame)?.isNameTaken) return;
+        if (!decodeLinkCall(event.frame)?.isNameTaken) return;
         isRefused = true;
         channel.close();
-        done(failed(nameTaken(nodeId, channel.peer)));
+        done(failed(nameTakenError(nodeId, channel.peer)));
       });
       channel.send(dwcp.Envelope.encode({ from: 'link', to: 'link', linkCall }).finish());
     });
@@ -53,8 +58,8 @@ export class LinkCalls {
     this.#callers.push(channel);
     if (this.#callers.length > CALLERS_MAX) this.#callers.shift()?.close();
     channel.subscribe((event) => {
-      const call = event.type === 'closed' ? null : callIn(event.frame);
-      if (refusesName(call, channel, this.#options)) return;
+      const call = event.type === 'closed' ? null : decodeLinkCall(event.frame);
+      if (refuseIfNameTaken(call, channel, this.#options)) return;
       const at = this.#callers.indexOf(channel);
       if (at >= 0) this.#callers.splice(at, 1);
       if (event.type === 'closed') return;
@@ -69,7 +74,7 @@ export class LinkCalls {
  * If a joining host's name is taken, tells it so and returns true. The joining host closes the
  * connection, because closing it here could lose the reply.
  */
-export function refusesName(
+export function refuseIfNameTaken(
   call: dwcp.ILinkCall | null | undefined,
   channel: ControlChannel,
   { isNameTaken, log }: LinksOptions,
@@ -86,17 +91,21 @@ export function refusesName(
   return true;
 }
 
-function nameTaken(name: string, by: string): DwcpError {
-  return new DwcpError('ERR_DWCP_IDENTITY', `the cluster of "${by}" already has a host "${name}"`, {
-    hint: `Give this host a unique name. If it replaces that host, first run: dwcp group remove ${name}`,
-  });
+function nameTakenError(name: string, refusingHost: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_IDENTITY',
+    `the cluster of "${refusingHost}" already has a host "${name}"`,
+    {
+      hint: `Give this host a unique name. If it replaces that host, first run: dwcp group remove ${name}`,
+    },
+  );
 }
 
 /**
  * Decodes a frame in which a host asks for a link to be opened to it, or is refused one. Null for
  * any other frame.
  */
-function callIn(frame: Uint8Array): dwcp.ILinkCall | null {
+function decodeLinkCall(frame: Uint8Array): dwcp.ILinkCall | null {
   try {
     return dwcp.Envelope.decode(frame).linkCall ?? null;
   } catch {

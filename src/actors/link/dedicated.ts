@@ -72,10 +72,10 @@ export class SessionConnections implements DedicatedConnections {
       if (!this.#open.delete(stream)) return;
       const isOurs =
         event.type === 'join' && checkAccept(key, event.challenge, nonce, event.message);
-      const connection = isOurs ? this.#take(stream) : null;
+      const connection = isOurs ? this.#detachConnection(stream) : null;
       if (connection !== null) return done(succeeded(connection));
       stream.close();
-      done(failed((event.type === 'closed' ? event.error : null) ?? notAccepted(peer)));
+      done(failed((event.type === 'closed' ? event.error : null) ?? notAcceptedError(peer)));
     });
   }
 
@@ -85,7 +85,7 @@ export class SessionConnections implements DedicatedConnections {
     if (onConnection === undefined) return stream.close();
     this.#expected.delete(ticket);
     stream.sendJoin(answer);
-    const connection = this.#take(stream);
+    const connection = this.#detachConnection(stream);
     if (connection !== null) onConnection(connection);
   }
 
@@ -94,7 +94,7 @@ export class SessionConnections implements DedicatedConnections {
     for (const each of [...this.#open]) each.close();
   }
 
-  #take(stream: BulkStream): DedicatedConnection | null {
+  #detachConnection(stream: BulkStream): DedicatedConnection | null {
     const released = stream.release();
     if (released === null) return null;
     const connection: DedicatedConnection = {
@@ -108,7 +108,7 @@ export class SessionConnections implements DedicatedConnections {
   }
 }
 
-function notAccepted(peer: string): DwcpError {
+function notAcceptedError(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${peer} did not accept the connection`, {
     hint: `Check the log of the agent on ${peer}.`,
   });

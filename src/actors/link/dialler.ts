@@ -26,16 +26,16 @@ export class LinkDialler {
     context.effect(() => this.#links.control.dial(address, id, done));
   }
 
-  answered(): void {
+  onDialResult(): void {
     this.#isDialling = false;
   }
 
   /** Resets the backoff after the link has come up. */
-  succeeded(): void {
+  resetBackoff(): void {
     this.#failures = 0;
   }
 
-  later(context: LinkContext): void {
+  scheduleDial(context: LinkContext): void {
     const atUs = context.nowUs() + backoffUs(this.#failures, this.#random);
     this.#failures += 1;
     context.setTimer('dial', atUs, { type: 'dial' });

@@ -2,7 +2,11 @@
 import { DwcpError } from '../../util/errors.ts';
 
 /** The error for when this host dials the peer's bulk data port and no connection succeeds. */
-export function unreachedBulk(peer: string, port: number, why: DwcpError | null): DwcpError {
+export function bulkPortUnreachableError(
+  peer: string,
+  port: number,
+  why: DwcpError | null,
+): DwcpError {
   const reason = why === null ? 'no answer' : `${why.message}${why.errno ? ` (${why.errno})` : ''}`;
   const what = `no data connection for migrations: ${peer} is connected, but its migration data port ${port} could not be reached: ${reason}`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
@@ -11,18 +15,18 @@ export function unreachedBulk(peer: string, port: number, why: DwcpError | null)
 }
 
 /** The error for when the peer should dial this host's bulk data port and nothing arrives. */
-export function unreachedByPeer(peer: string, port: number): DwcpError {
+export function noInboundBulkError(peer: string, port: number): DwcpError {
   const what = `no data connection for migrations: ${peer} is connected, but none of its data connections reached port ${port} of this host`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
     hint: `Allow connections from ${peer} to TCP port ${port} of this host in the firewall. Set bulkPort on this host to use a fixed port.`,
   });
 }
 
-export function deaf(peer: string): DwcpError {
-  return lost(peer, 'it is not reading from the control connection');
+export function peerNotReadingError(peer: string): DwcpError {
+  return linkLostError(peer, 'it is not reading from the control connection');
 }
 
-export function lost(peer: string, why: string): DwcpError {
+export function linkLostError(peer: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `lost the link to ${peer}: ${why}`, {
     hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
   });
@@ -34,11 +38,11 @@ export function protocolViolation(what: string): DwcpError {
   });
 }
 
-export function unsupported(why: string): DwcpError {
+export function unsupportedError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);
 }
 
-export function linkDown(to: string): DwcpError {
+export function linkDownError(to: string): DwcpError {
   return new DwcpError('ERR_DWCP_CLOSED', `the link to ${to} is down`, {
     hint: 'The link reconnects automatically. If it stays down, check the network and the agent on that host.',
   });

@@ -4,14 +4,14 @@
  */
 
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
+import { ENCRYPTION_FEATURES, requiredFeaturesFor } from '../../protocols/link/encryption.ts';
 import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
 import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
-import { requiredBy, SEALING_FEATURES } from '../../protocols/link/sealing.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { contentFeatures } from './content.ts';
-import { TCP_DIRECT_FEATURE } from './kept-bulk.ts';
 import { MODES_FEATURE } from './modes.ts';
 import { rdmaFeatures, rdmaRequired } from './rdma.ts';
+import { TCP_ZERO_COPY_FEATURE } from './reusable-bulk-link.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export interface LinkOptions {
@@ -38,18 +38,21 @@ export class LinkGreeter {
       peer: peer.id,
       incarnation,
       features: [
-        ...[MODES_FEATURE, ...SEALING_FEATURES, ...contentFeatures(links.bulk)],
+        ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
-        ...(links.bulk.hasTcpZeroCopy ? [TCP_DIRECT_FEATURE] : []),
+        ...(links.bulk.hasTcpZeroCopy ? [TCP_ZERO_COPY_FEATURE] : []),
         ...new Set(links.features),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
-      requiredFeatures: [...requiredBy(peer.sealing ?? DEFAULT_CIPHER), ...rdmaRequired(rdma)],
+      requiredFeatures: [
+        ...requiredFeaturesFor(peer.encryptionPolicy ?? DEFAULT_CIPHER),
+        ...rdmaRequired(rdma),
+      ],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
       bulkListen: { host: links.bulkListen.host, port: bulkPort },
       introduction: links.guard?.introduction(peer.id),
       objectionTo: (introduction) => {
-        links.guard?.met(peer.id, introduction);
+        links.guard?.onIntroduction(peer.id, introduction);
         return this.objection();
       },
     });

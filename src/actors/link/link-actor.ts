@@ -2,7 +2,7 @@
 
 import type { SpawnOptions } from '../host/system.ts';
 import { refuseRequests } from '../host/unread.ts';
-import { lost } from './errors.ts';
+import { linkLostError } from './errors.ts';
 import type { LinkOptions } from './greeter.ts';
 import { Link } from './link.ts';
 import type { LinkMessage } from './messages.ts';
@@ -23,6 +23,6 @@ export function linkActor(options: LinkOptions): SpawnOptions<Link, LinkMessage>
       return link;
     },
     onStop: (link) => link.close(),
-    onUnread: refuseRequests(() => lost(options.peer.id, 'it was closed')),
+    onUnread: refuseRequests(() => linkLostError(options.peer.id, 'it was closed')),
   };
 }

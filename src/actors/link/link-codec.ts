@@ -14,7 +14,7 @@ import type { LinksOptions } from './spawn.ts';
 
 /** A smaller transfer would gain less than the probe costs. */
 const PROBED_BYTES_MIN = 8 * PROBE_BYTES;
-const PROBE_LOOK_US = 5_000;
+const PROBE_POLL_US = 5_000;
 
 type Settings = Pick<EncodingFacts, 'mode' | 'isPinned' | 'limitBytesPerSec'>;
 
@@ -65,35 +65,35 @@ export class LinkCodec {
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
     if (probe === null) return;
     this.#probing = { probe, sinceUs: nowUs };
-    this.#lookLater(context);
+    this.#schedulePoll(context);
   }
 
-  lookAtProbe(context: LinkContext): void {
+  pollProbe(context: LinkContext): void {
     if (this.#probing === null) return;
     const { probe, sinceUs } = this.#probing;
-    if (!this.#network.probed(probe.progress(), sinceUs, context.nowUs())) {
-      return this.#lookLater(context);
+    if (!this.#network.onProbeProgress(probe.progress(), sinceUs, context.nowUs())) {
+      return this.#schedulePoll(context);
     }
     // Pages wait until the probe is closed, so the first of them already get this choice.
-    this.#learned(context);
+    this.#onRateUpdated(context);
     this.#endProbe();
   }
 
-  sampled({ atUs, bytesPerSec }: PathSample, context: LinkContext): void {
-    this.#network.sampled(bytesPerSec, atUs);
-    this.#learned(context);
+  onSample({ atUs, bytesPerSec }: PathSample, context: LinkContext): void {
+    this.#network.onSample(bytesPerSec, atUs);
+    this.#onRateUpdated(context);
   }
 
   sessionEnded(): void {
     this.#endProbe();
-    this.#network.doubt();
+    this.#network.markStale();
     // A migration that ends while the link is down cannot call `endForcing`.
     this.#forcing.clear();
     this.#apply();
   }
 
-  #lookLater(context: LinkContext): void {
-    context.setTimer('probe', context.nowUs() + PROBE_LOOK_US, { type: 'lookAtProbe' });
+  #schedulePoll(context: LinkContext): void {
+    context.setTimer('probe', context.nowUs() + PROBE_POLL_US, { type: 'lookAtProbe' });
   }
 
   #endProbe(): void {
@@ -101,7 +101,7 @@ export class LinkCodec {
     this.#probing = null;
   }
 
-  #learned(context: LinkContext): void {
+  #onRateUpdated(context: LinkContext): void {
     const before = this.#bulk?.codecPolicy().kind;
     this.#apply();
     if (this.#bulk?.codecPolicy().kind === before) return;

@@ -11,27 +11,31 @@
 
 import type { dwcp } from '#wire';
 import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
-import { type LinkAgreement, type LinkHandshake, refusal } from '../../protocols/link/handshake.ts';
+import {
+  type LinkAgreement,
+  type LinkHandshake,
+  refusalEffects,
+} from '../../protocols/link/handshake.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
 import { nextBeatUs } from '../../util/beat.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Terminated } from '../host/system.ts';
-import { refusesName } from './calls.ts';
+import { refuseIfNameTaken } from './calls.ts';
 import { CONTENT_CACHE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
-  deaf,
-  lost,
+  bulkPortUnreachableError,
+  linkLostError,
+  noInboundBulkError,
+  peerNotReadingError,
   protocolViolation,
-  unreachedBulk,
-  unreachedByPeer,
-  unsupported,
+  unsupportedError,
 } from './errors.ts';
 import { LinkGreeter, type LinkOptions } from './greeter.ts';
-import { KeptBulk } from './kept-bulk.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModes, MODES_FEATURE } from './modes.ts';
 import { LinkReports } from './report-queue.ts';
+import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
 import { LinkStreams } from './streams.ts';
 
@@ -60,7 +64,7 @@ export class Link {
   readonly #reports: LinkReports;
   readonly #modes: LinkModes;
   readonly #greeter: LinkGreeter;
-  readonly #bulk: KeptBulk;
+  readonly #bulk: ReusableBulkLink;
   #session: LinkSession | null = null;
   #sessions = 0;
 
@@ -84,7 +88,7 @@ export class Link {
       onBroken: (error, context) => this.#fail(error, context),
     });
     this.#greeter = new LinkGreeter(options);
-    this.#bulk = new KeptBulk(links, peer.id, this.#modes);
+    this.#bulk = new ReusableBulkLink(links, peer.id, this.#modes);
   }
 
   start(context: LinkContext): void {
@@ -101,18 +105,20 @@ export class Link {
   receive(message: LinkMessage, context: LinkContext): void {
     switch (message.type) {
       case 'send':
-        if (this.#session?.isUp !== true || this.#refuses(this.#session, context)) return;
+        if (this.#session?.isUp !== true || this.#endSessionIfRefused(this.#session, context))
+          return;
         return this.#send(this.#session, message.envelope, context);
       case 'probe':
         if (this.#session?.isUp !== true) return;
-        this.#session.probes.push(message.onHeard);
-        if (!this.#session.ping(context.nowUs())) this.#fail(deaf(this.#peer), context);
+        this.#session.probes.push(message.onPeerResponse);
+        if (!this.#session.ping(context.nowUs()))
+          this.#fail(peerNotReadingError(this.#peer), context);
         return;
       case 'setMaxBandwidth':
         this.#modes.setLimit(message);
         return this.#bulk.setMaxBandwidth(message.bytesPerSec);
       case 'press': {
-        const outcome = this.#press(message.what, message.migrationId, context);
+        const outcome = this.#speedUp(message.what, message.migrationId, context);
         return context.effect(() => message.done(outcome));
       }
       case 'release':
@@ -122,13 +128,13 @@ export class Link {
       case 'willSend':
         return this.#modes.codec.willSend(message.bytes, context);
       case 'lookAtProbe':
-        return this.#modes.codec.lookAtProbe(context);
+        return this.#modes.codec.pollProbe(context);
       case 'mode':
         return this.#modes.receive(message.what, context);
       case 'dial':
         return this.#dial(context);
       case 'dialled':
-        this.#dialler.answered();
+        this.#dialler.onDialResult();
         if (message.outcome.ok) return this.#open(message.outcome.value, context);
         return this.#fail(message.outcome.error, context);
       case 'accepted':
@@ -141,13 +147,13 @@ export class Link {
       case 'joined':
         if (message.session !== this.#session?.number) return;
         this.#session.established?.streams.joined(message.lane, message.stream, context);
-        return this.#goUp(this.#session, context);
+        return this.#markLinkUp(this.#session, context);
       case 'streamTrouble':
-        if (message.session === this.#session?.number) this.#session.trouble = message.error;
+        if (message.session === this.#session?.number) this.#session.streamError = message.error;
         return;
       case 'lookForStreams':
         if (message.session !== this.#session?.number) return;
-        this.#lookForStreams(this.#session, context);
+        this.#checkStreams(this.#session, context);
         return;
       case 'streamGone':
         if (message.session === this.#session?.number) this.#onStreamGone(message.gone, context);
@@ -161,19 +167,19 @@ export class Link {
     }
   }
 
-  #press(what: 'compress' | 'streams', migrationId: string, context: LinkContext): Outcome<void> {
+  #speedUp(what: 'compress' | 'streams', migrationId: string, context: LinkContext): Outcome<void> {
     const established = this.#session?.established ?? null;
-    if (established === null) return failed(lost(this.#peer, 'it is not connected'));
+    if (established === null) return failed(linkLostError(this.#peer, 'it is not connected'));
     const { streams } = established;
     if (what === 'streams') {
-      const { wish, problem } = streams.press(context);
-      if (wish !== null && this.#session !== null) {
-        this.#send(this.#session, { from: 'link', to: 'link', linkLaneWish: wish }, context);
+      const { request, problem } = streams.addStream(context);
+      if (request !== null && this.#session !== null) {
+        this.#send(this.#session, { from: 'link', to: 'link', linkLaneWish: request }, context);
       }
-      return problem === null ? succeeded(undefined) : failed(unsupported(problem));
+      return problem === null ? succeeded(undefined) : failed(unsupportedError(problem));
     }
     if (this.#modes.codec.force(migrationId)) return succeeded(undefined);
-    return failed(unsupported('the link already uses adaptive compression'));
+    return failed(unsupportedError('the link already uses adaptive compression'));
   }
 
   // ---- opening a session ------------------------------------------------------------------------
@@ -182,7 +188,7 @@ export class Link {
     if (this.#session !== null) return;
     // Delay the dial while earlier messages from this link still wait for the node actor, because a
     // new connection would only add to that backlog.
-    if (this.#reports.waiting > 0) this.#dialler.later(context);
+    if (this.#reports.waiting > 0) this.#dialler.scheduleDial(context);
     else this.#dialler.dial(context);
   }
 
@@ -192,7 +198,8 @@ export class Link {
       return;
     }
     // If the peer dials again, the old channel must be dead.
-    if (this.#session !== null) this.#fail(lost(this.#peer, 'it opened a new connection'), context);
+    if (this.#session !== null)
+      this.#fail(linkLostError(this.#peer, 'it opened a new connection'), context);
     this.#open(channel, context);
   }
 
@@ -209,10 +216,10 @@ export class Link {
       // Close the channel rather than drop a frame from the middle of an ordered stream.
       if (tell(event) === 'full') channel.close();
     });
-    this.#shakeHands(session, handshake.step({ type: 'start' }), context);
+    this.#performHandshakeEffects(session, handshake.step({ type: 'start' }), context);
   }
 
-  #shakeHands(
+  #performHandshakeEffects(
     session: LinkSession,
     effects: ReturnType<LinkHandshake['step']>,
     context: LinkContext,
@@ -226,9 +233,9 @@ export class Link {
   }
 
   /** Ends an established session with a peer that has turned out not to belong to this cluster. */
-  #refuses(session: LinkSession, context: LinkContext): boolean {
+  #endSessionIfRefused(session: LinkSession, context: LinkContext): boolean {
     const error = this.#greeter.objection();
-    if (error !== null) this.#shakeHands(session, refusal(error), context);
+    if (error !== null) this.#performHandshakeEffects(session, refusalEffects(error), context);
     return error !== null;
   }
 
@@ -246,7 +253,7 @@ export class Link {
     session.established = { agreement, bulk, streams };
     streams.start(context);
     this.#climbLater(context, CLIMB_US);
-    this.#lookAt(context.nowUs() + STREAMS_WITHIN_US, session, context);
+    this.#scheduleStreamCheck(context.nowUs() + STREAMS_WITHIN_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takePingUs = (): number | null => session.takePingUs();
     this.#modes.begin({ bulk, streams, takePingUs }, context);
@@ -258,12 +265,13 @@ export class Link {
     else established.streams.accept(join, context);
   }
 
-  #onStreamGone(gone: Terminated, context: LinkContext): void {
-    this.#session?.established?.streams.gone(gone.path);
-    if (gone.reason === 'crashed') this.#fail(lost(this.#peer, `${gone.path} crashed`), context);
+  #onStreamGone(termination: Terminated, context: LinkContext): void {
+    this.#session?.established?.streams.onStreamGone(termination.path);
+    if (termination.reason === 'crashed')
+      this.#fail(linkLostError(this.#peer, `${termination.path} crashed`), context);
   }
 
-  #lookAt(atUs: number, session: LinkSession, context: LinkContext): void {
+  #scheduleStreamCheck(atUs: number, session: LinkSession, context: LinkContext): void {
     context.setTimer('look', atUs, { type: 'lookForStreams', session: session.number });
   }
 
@@ -271,24 +279,24 @@ export class Link {
    * Periodically checks that the connected peer has at least one bulk data stream, and reports a
    * problem if not. The usual cause is a firewall that blocks the bulk port.
    */
-  #lookForStreams(session: LinkSession, context: LinkContext): void {
+  #checkStreams(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
-    this.#lookAt(nextBeatUs(context.nowUs(), STREAMS_WITHIN_US), session, context);
+    this.#scheduleStreamCheck(nextBeatUs(context.nowUs(), STREAMS_WITHIN_US), session, context);
     const { agreement, bulk } = session.established;
     const error =
       bulk.counters().streams > 0
         ? null
         : this.#dials
-          ? unreachedBulk(this.#peer, agreement.peerBulk.port, session.trouble)
-          : unreachedByPeer(this.#peer, this.#options.bulkPort);
-    this.#reports.trouble(error, context);
+          ? bulkPortUnreachableError(this.#peer, agreement.peerBulk.port, session.streamError)
+          : noInboundBulkError(this.#peer, this.#options.bulkPort);
+    this.#reports.reportStreamProblem(error, context);
   }
 
-  #goUp(session: LinkSession, context: LinkContext): void {
+  #markLinkUp(session: LinkSession, context: LinkContext): void {
     if (session.isUp || session.established === null) return;
     const { agreement, bulk } = session.established;
     session.isUp = true;
-    this.#dialler.succeeded();
+    this.#dialler.resetBackoff();
     this.#reports.forgetProblems();
     this.#greeter.connected(agreement);
     const { peerRestarted, features } = agreement;
@@ -305,10 +313,13 @@ export class Link {
     const session = this.#session;
     if (session === null) return;
     if (event.type === 'closed') {
-      return this.#fail(event.error ?? lost(this.#peer, 'it closed the connection'), context);
+      return this.#fail(
+        event.error ?? linkLostError(this.#peer, 'it closed the connection'),
+        context,
+      );
     }
-    session.heardUs = context.nowUs();
-    for (const onHeard of session.probes.splice(0)) context.effect(onHeard);
+    session.lastContactUs = context.nowUs();
+    for (const onPeerResponse of session.probes.splice(0)) context.effect(onPeerResponse);
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
     const message = `${this.#peer} sent a malformed message`;
@@ -316,23 +327,23 @@ export class Link {
   }
 
   #onEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
-    const { linkHello, linkRefused, linkPing, linkPong, linkLaneWish } = envelope;
+    const { linkHello, linkRefused, linkPing, linkPong, linkLaneWish: laneRequest } = envelope;
     if (linkHello) {
       const effects = session.handshake.step({ type: 'hello', hello: linkHello });
-      this.#shakeHands(session, effects, context);
+      this.#performHandshakeEffects(session, effects, context);
     } else if (linkRefused) {
       const effects = session.handshake.step({ type: 'refused', refusal: linkRefused });
-      this.#shakeHands(session, effects, context);
+      this.#performHandshakeEffects(session, effects, context);
     } else if (linkPing) {
       this.#send(session, { from: 'link', to: 'link', linkPong: linkPing }, context);
     } else if (linkPong) {
-      session.ponged(context.nowUs());
-    } else if (linkLaneWish) {
-      session.established?.streams.grant(linkLaneWish, context);
-    } else if (session.established !== null && this.#modes.hear(envelope, context)) {
+      session.onPong(context.nowUs());
+    } else if (laneRequest) {
+      session.established?.streams.grant(laneRequest, context);
+    } else if (session.established !== null && this.#modes.receiveEnvelope(envelope, context)) {
       return;
     } else if (session.established === null) {
-      if (refusesName(envelope.linkCall, session.channel, this.#options.links)) return;
+      if (refuseIfNameTaken(envelope.linkCall, session.channel, this.#options.links)) return;
       const message = `${this.#peer} sent a message before the handshake`;
       this.#fail(protocolViolation(message), context);
     } else {
@@ -341,10 +352,13 @@ export class Link {
   }
 
   #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
-    if (this.#refuses(session, context)) return;
+    if (this.#endSessionIfRefused(session, context)) return;
     const waiting = session.isUp ? this.#reports.waiting : session.early.length;
     if (waiting >= MAX_WAITING_REPORTS) {
-      this.#fail(lost(this.#peer, 'this host is too busy to process its messages'), context);
+      this.#fail(
+        linkLostError(this.#peer, 'this host is too busy to process its messages'),
+        context,
+      );
     } else if (!session.isUp) {
       session.early.push(envelope);
     } else {
@@ -353,7 +367,7 @@ export class Link {
   }
 
   #send(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
-    if (!session.send(envelope)) this.#fail(deaf(this.#peer), context);
+    if (!session.send(envelope)) this.#fail(peerNotReadingError(this.#peer), context);
   }
 
   #tick(context: LinkContext): void {
@@ -362,21 +376,25 @@ export class Link {
     const session = this.#session;
     if (session === null) return;
     const { silenceMs } = this.#modes.settings;
-    if (nowUs - session.heardUs >= silenceMs * 1000) {
-      return this.#fail(lost(this.#peer, `nothing was received for ${silenceMs / 1e3} s`), context);
+    if (nowUs - session.lastContactUs >= silenceMs * 1000) {
+      return this.#fail(
+        linkLostError(this.#peer, `nothing was received for ${silenceMs / 1e3} s`),
+        context,
+      );
     }
-    if (session.established === null || this.#refuses(session, context)) return;
-    if (session.isPingDue(nowUs) && !session.ping(nowUs)) this.#fail(deaf(this.#peer), context);
+    if (session.established === null || this.#endSessionIfRefused(session, context)) return;
+    if (session.isPingDue(nowUs) && !session.ping(nowUs))
+      this.#fail(peerNotReadingError(this.#peer), context);
   }
 
   #climb(context: LinkContext): void {
     const session = this.#session;
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
-    const wishes = streams.climb(context);
+    const laneRequests = streams.climb(context);
     this.#climbLater(context, streams.isIdle ? TICK_US : CLIMB_US);
-    for (const linkLaneWish of wishes) {
-      this.#send(session, { from: 'link', to: 'link', linkLaneWish }, context);
+    for (const laneRequest of laneRequests) {
+      this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
     }
   }
 
@@ -393,6 +411,6 @@ export class Link {
     this.#modes.end(context);
     session?.close(context);
     this.#reports.down(error, session?.isUp === true, context);
-    if (this.#dials) this.#dialler.later(context);
+    if (this.#dials) this.#dialler.scheduleDial(context);
   }
 }

@@ -6,13 +6,13 @@ import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { ChunkTuner } from '../../protocols/link/chunk-tuner.ts';
 import type { LinkLimit } from '../../protocols/link/encoding.ts';
+import { MODE_THRESHOLDS, ModeClassifier } from '../../protocols/link/mode-classifier.ts';
 import {
   MODE_LIMITS,
   ModeGovernor,
   type ModePolicy,
   type ModeView,
 } from '../../protocols/link/mode-governor.ts';
-import { MODE_THRESHOLDS, ModeJudge } from '../../protocols/link/mode-judge.ts';
 import { PathMeter, type PathSample } from '../../protocols/link/mode-path.ts';
 import { type LinkSettings, settingsOf } from '../../protocols/link/mode-settings.ts';
 import {
@@ -43,7 +43,7 @@ export interface LinkModesOptions {
   readonly onBroken: (error: DwcpError, context: LinkContext) => void;
 }
 
-interface Carrying {
+interface ActiveTransport {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
   readonly takePingUs: () => number | null;
@@ -54,40 +54,40 @@ const BUSY_SAMPLE_US = 150_000;
 const IDLE_SAMPLE_US = 1_000_000;
 const TIMEOUT_US = 10_000_000;
 /** How often, and for how long, to check that all streams have adopted a new link mode. */
-const LOOK_US = 20_000;
-const LOOKS_END_US = 10_000_000;
+const POLL_INTERVAL_US = 20_000;
+const POLL_TIMEOUT_US = 10_000_000;
 /** Report how long a mode change stalled the data after this delay, even if streams are idle. */
-const STALL_TOLD_US = 1_000_000;
-const ASSUMED: LinkMode = 'datacenter';
+const STALL_REPORT_DELAY_US = 1_000_000;
+const ASSUMED_MODE: LinkMode = 'datacenter';
 
 export class LinkModes {
   readonly codec: LinkCodec;
   readonly #options: LinkModesOptions;
-  readonly #judge: ModeJudge;
+  readonly #classifier: ModeClassifier;
   readonly #meter = new PathMeter();
   readonly #governor: ModeGovernor;
   readonly #switch: ModeSwitch;
   #policy: ModePolicy;
   #settings: LinkSettings;
   #chunks: ChunkTuner;
-  #carrying: Carrying | null = null;
+  #activeTransport: ActiveTransport | null = null;
   #peer: ModeView | null = null;
-  #told: string | null = null;
+  #lastPublishedView: string | null = null;
   #limitBytesPerSec = 0;
   #decidedUs = 0;
   #detectedMs: number | null = null;
   #change: LinkModeChange | null = null;
   #inForceUs = 0;
-  #isStallTold = false;
-  #isLooked = true;
+  #isStallReported = false;
+  #isPollingDone = true;
   #changes = 0;
 
   constructor(options: LinkModesOptions) {
     const { links } = options;
     this.#options = options;
     this.#policy = links.mode;
-    const mode = links.mode === 'auto' ? ASSUMED : links.mode;
-    this.#judge = new ModeJudge(links.modeRules ?? MODE_THRESHOLDS);
+    const mode = links.mode === 'auto' ? ASSUMED_MODE : links.mode;
+    this.#classifier = new ModeClassifier(links.modeRules ?? MODE_THRESHOLDS);
     this.#governor = new ModeGovernor(mode, links.modeRules ?? MODE_LIMITS);
     this.#switch = new ModeSwitch(mode, TIMEOUT_US);
     this.codec = new LinkCodec(links, options.peer, mode);
@@ -111,23 +111,23 @@ export class LinkModes {
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
-  begin(carrying: Carrying, context: LinkContext): void {
-    this.#carrying = carrying;
+  begin(activeTransport: ActiveTransport, context: LinkContext): void {
+    this.#activeTransport = activeTransport;
     this.#peer = null;
-    this.#told = null;
+    this.#lastPublishedView = null;
     this.#meter.reset();
-    this.#judge.forget();
-    if (!this.#options.dials) this.#tellView(context);
+    this.#classifier.forget();
+    if (!this.#options.dials) this.#publishView(context);
     context.setTimer('mode', context.nowUs() + BUSY_SAMPLE_US, { type: 'mode', what: 'sample' });
   }
 
   end(context: LinkContext): void {
-    this.#carrying = null;
+    this.#activeTransport = null;
     this.#peer = null;
     context.cancelTimer('mode');
     context.cancelTimer('mode-late');
     context.cancelTimer('mode-look');
-    this.#isLooked = true;
+    this.#isPollingDone = true;
     this.codec.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
   }
@@ -136,29 +136,29 @@ export class LinkModes {
     if (policy === this.#policy) return;
     this.#policy = policy;
     this.codec.set({ isPinned: policy !== 'auto' });
-    this.#governor.asked();
+    this.#governor.onOperatorRequest();
     this.#report(context);
-    if (this.#carrying === null) return;
-    if (this.#options.dials) this.#consider(context);
-    else this.#tellView(context);
+    if (this.#activeTransport === null) return;
+    if (this.#options.dials) this.#considerModeChange(context);
+    else this.#publishView(context);
   }
 
   receive(what: 'sample' | 'late' | 'look', context: LinkContext): void {
-    if (this.#carrying === null) return;
-    if (what === 'sample') return this.#sample(this.#carrying, context);
-    if (what === 'look') return this.#look(this.#carrying, context);
+    if (this.#activeTransport === null) return;
+    if (what === 'sample') return this.#sample(this.#activeTransport, context);
+    if (what === 'look') return this.#poll(this.#activeTransport, context);
     this.#run({ type: 'late', nowUs: context.nowUs() }, context);
   }
 
   /** Handles a peer's mode message, ignoring one it may not send. False for any other envelope. */
-  hear(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
+  receiveEnvelope(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
     const { linkModeView, linkModeSwitch, linkModeAnswer } = envelope;
     const nowUs = context.nowUs();
     const { dials } = this.#options;
     if (linkModeView) {
-      if (dials) this.#heardView(linkModeView, context);
+      if (dials) this.#onPeerView(linkModeView, context);
     } else if (linkModeSwitch) {
-      const to = modeNamed(linkModeSwitch.mode);
+      const to = parseLinkMode(linkModeSwitch.mode);
       const attempt = linkModeSwitch.attempt ?? 0;
       const reason = linkModeSwitch.reason ?? '';
       if (dials || to === null) return true;
@@ -177,7 +177,7 @@ export class LinkModes {
 
   // ---- measuring the network path ---------------------------------------------------------------
 
-  #sample({ bulk, takePingUs }: Carrying, context: LinkContext): void {
+  #sample({ bulk, takePingUs }: ActiveTransport, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
     const limitBytesPerSec = this.#limitBytesPerSec;
@@ -188,47 +188,48 @@ export class LinkModes {
     const nextUs = isIdle ? nextBeatUs(nowUs, IDLE_SAMPLE_US) : nowUs + BUSY_SAMPLE_US;
     context.setTimer('mode', nextUs, { type: 'mode', what: 'sample' });
     if (sample === null) return;
-    this.#judge.add(sample);
+    this.#classifier.add(sample);
     this.#tuneChunks(bulk, sample);
-    this.codec.sampled(sample, context);
-    if (this.#options.dials) this.#consider(context);
-    else this.#tellView(context);
+    this.codec.onSample(sample, context);
+    if (this.#options.dials) this.#considerModeChange(context);
+    else this.#publishView(context);
   }
 
   /** Adjusts the chunk size, if the network is the bottleneck and no mode change is pending. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
-    if (bytesPerSec.most === null || !this.#isLooked) return;
+    if (bytesPerSec.most === null || !this.#isPollingDone) return;
     const { streams } = bulk.counters();
     if (streams === 0) return;
-    const way = { bytesPerSec: bytesPerSec.most, lossShare, streams };
-    if (this.#chunks.step({ nowUs: atUs, ...way }) !== null) this.#tune(bulk, this.#settings);
+    const pathFacts = { bytesPerSec: bytesPerSec.most, lossShare, streams };
+    if (this.#chunks.step({ nowUs: atUs, ...pathFacts }) !== null) this.#tune(bulk, this.#settings);
   }
 
   #view(): ModeView {
-    return { policy: this.#policy, verdict: this.#judge.verdict(this.#switch.mode) };
+    return { policy: this.#policy, verdict: this.#classifier.verdict(this.#switch.mode) };
   }
 
-  #tellView(context: LinkContext): void {
+  #publishView(context: LinkContext): void {
     const { policy, verdict } = this.#view();
     const text = `${policy} ${verdict?.mode ?? ''}`;
-    if (text === this.#told) return;
-    this.#told = text;
+    if (text === this.#lastPublishedView) return;
+    this.#lastPublishedView = text;
     const linkModeView = { policy, verdict: verdict?.mode ?? '', reason: verdict?.reason ?? '' };
     this.#options.send({ from: 'link', to: 'link', linkModeView }, context);
   }
 
-  #heardView(wire: dwcp.ILinkModeView, context: LinkContext): void {
+  #onPeerView(wire: dwcp.ILinkModeView, context: LinkContext): void {
     const isFirst = this.#peer === null;
-    const mode = modeNamed(wire.verdict);
+    const mode = parseLinkMode(wire.verdict);
     const sinceUs = context.nowUs();
     this.#peer = {
-      policy: modeNamed(wire.policy) ?? 'auto',
+      policy: parseLinkMode(wire.policy) ?? 'auto',
       verdict: mode === null ? null : { mode, reason: wire.reason ?? '', sinceUs },
     };
-    if (!this.#consider(context) && isFirst) this.#perform([this.#switch.again()], context);
+    if (!this.#considerModeChange(context) && isFirst)
+      this.#perform([this.#switch.resendMode()], context);
   }
 
-  #consider(context: LinkContext): boolean {
+  #considerModeChange(context: LinkContext): boolean {
     if (this.#peer === null || !this.#switch.isSteady) return false;
     const nowUs = context.nowUs();
     const decision = this.#governor.decide(nowUs, this.#view(), this.#peer);
@@ -271,15 +272,15 @@ export class LinkModes {
           context.setTimer('mode-late', effect.atUs, { type: 'mode', what: 'late' });
           break;
         case 'restart':
-          this.#options.onBroken(broken(this.#options.peer, effect.why), context);
+          this.#options.onBroken(settingsFailedError(this.#options.peer, effect.why), context);
           return;
         default:
-          this.#ended(effect, context);
+          this.#onSwitchEnded(effect, context);
       }
     }
   }
 
-  #ended(
+  #onSwitchEnded(
     effect: ModeSwitchEffect & { type: 'inForce' | 'agreed' | 'rolledBack' },
     context: LinkContext,
   ): void {
@@ -298,42 +299,42 @@ export class LinkModes {
       stallMs: before?.stallMs ?? null,
     };
     if (type === 'inForce') {
-      this.#governor.changed(nowUs, change.to, change.forced);
-      this.#judge.forget();
+      this.#governor.onModeChanged(nowUs, change.to, change.forced);
+      this.#classifier.forget();
       this.#meter.reset();
       this.#inForceUs = nowUs;
-      this.#isStallTold = false;
-      this.#isLooked = false;
-      context.setTimer('mode-look', nowUs + LOOK_US, { type: 'mode', what: 'look' });
+      this.#isStallReported = false;
+      this.#isPollingDone = false;
+      context.setTimer('mode-look', nowUs + POLL_INTERVAL_US, { type: 'mode', what: 'look' });
     } else if (type === 'rolledBack') {
-      this.#governor.changed(nowUs, change.from, change.forced);
-      this.#governor.failed(nowUs);
+      this.#governor.onModeChanged(nowUs, change.from, change.forced);
+      this.#governor.onChangeFailed(nowUs);
       context.cancelTimer('mode-look');
-      this.#isLooked = true;
+      this.#isPollingDone = true;
     }
     if (type !== 'inForce') context.cancelTimer('mode-late');
     this.#log(this.#change, context);
     this.#report(context);
   }
 
-  /** Polls until every stream has carried a chunk under the new settings, or until `LOOKS_END_US`. */
-  #look({ bulk, streams: { isIdle } }: Carrying, context: LinkContext): void {
+  /** Polls until every stream has carried a chunk under the new settings, or until `POLL_TIMEOUT_US`. */
+  #poll({ bulk, streams: { isIdle } }: ActiveTransport, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
     const passedUs = nowUs - this.#inForceUs;
     const isEffective = streams > 0 && effectiveStreams === streams;
-    const goesOn = !isEffective && passedUs < LOOKS_END_US;
-    this.#isLooked = !goesOn;
-    if (goesOn) {
+    const shouldContinue = !isEffective && passedUs < POLL_TIMEOUT_US;
+    this.#isPollingDone = !shouldContinue;
+    if (shouldContinue) {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
-      context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : LOOK_US), {
+      context.setTimer('mode-look', nowUs + (isIdle ? IDLE_SAMPLE_US : POLL_INTERVAL_US), {
         type: 'mode',
         what: 'look',
       });
     }
-    const isStallDue = !this.#isStallTold && passedUs >= STALL_TOLD_US;
-    if (this.#change === null || (goesOn && !isStallDue)) return;
-    this.#isStallTold = true;
+    const isStallDue = !this.#isStallReported && passedUs >= STALL_REPORT_DELAY_US;
+    if (this.#change === null || (shouldContinue && !isStallDue)) return;
+    this.#isStallReported = true;
     this.#change = {
       ...this.#change,
       effectiveMs: isEffective ? effectiveUs / 1000 : null,
@@ -343,7 +344,7 @@ export class LinkModes {
   }
 
   #apply(step: ModeStep, mode: LinkMode, context: LinkContext): string | null {
-    const { bulk, streams } = this.#carrying ?? {};
+    const { bulk, streams } = this.#activeTransport ?? {};
     if (bulk === undefined || streams === undefined) return 'the link is down';
     const settings = settingsOf(mode, this.#options.links);
     switch (step) {
@@ -386,10 +387,10 @@ export class LinkModes {
   }
 }
 
-function modeNamed(name: string | null | undefined): LinkMode | null {
+function parseLinkMode(name: string | null | undefined): LinkMode | null {
   return LINK_MODES.find((mode) => mode === name) ?? null;
 }
 
-function broken(peer: string, why: string): DwcpError {
+function settingsFailedError(peer: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_NATIVE', `cannot change settings of the link to ${peer}: ${why}`);
 }

@@ -29,12 +29,12 @@ export class OwnedControl implements ControlTransport {
   ): void {
     const accept = (channel: ControlChannel): void => {
       if (this.#closed) channel.close();
-      else onChannel(this.#own(channel));
+      else onChannel(this.#trackChannel(channel));
     };
     const opened = (outcome: Outcome<ControlListener>): void => {
       if (outcome.ok && this.#closed) {
         outcome.value.close();
-        done(failed(stopped()));
+        done(failed(agentStoppedError()));
         return;
       }
       if (outcome.ok) this.#open.add(outcome.value);
@@ -49,9 +49,9 @@ export class OwnedControl implements ControlTransport {
         done(outcome);
       } else if (this.#closed) {
         outcome.value.close();
-        done(failed(stopped()));
+        done(failed(agentStoppedError()));
       } else {
-        done(succeeded(this.#own(outcome.value)));
+        done(succeeded(this.#trackChannel(outcome.value)));
       }
     });
   }
@@ -59,11 +59,11 @@ export class OwnedControl implements ControlTransport {
   /** Closes every open channel and listener, and any that finishes opening later. Idempotent. */
   close(): void {
     this.#closed = true;
-    for (const one of [...this.#open]) one.close();
+    for (const resource of [...this.#open]) resource.close();
     this.#open.clear();
   }
 
-  #own(channel: ControlChannel): ControlChannel {
+  #trackChannel(channel: ControlChannel): ControlChannel {
     const owned = new OwnedChannel(channel, () => this.#open.delete(owned));
     this.#open.add(owned);
     return owned;
@@ -100,7 +100,7 @@ class OwnedChannel implements ControlChannel {
   }
 }
 
-function stopped(): DwcpError {
+function agentStoppedError(): DwcpError {
   return new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
     hint: 'Start the agent again, then repeat the request.',
   });

@@ -11,7 +11,7 @@ const RDMA_FEATURE = 'rdma';
  * The handshake feature for zero-copy RDMA writes from one memory region into the other. Earlier
  * releases offer `rdma-direct`, which registered whole regions, and get the ring buffers instead.
  */
-const RDMA_DIRECT_FEATURE = 'rdma-windows';
+const RDMA_ZERO_COPY_FEATURE = 'rdma-windows';
 
 export interface RdmaPlan {
   /** Both values use RDMA where available. `rdma` also reports why RDMA is unavailable. */
@@ -22,7 +22,7 @@ export interface RdmaPlan {
   readonly absent: string | null;
 }
 
-interface Said {
+interface TransportOptions {
   readonly transport?: 'auto' | 'tcp' | 'rdma';
   readonly requireTransport?: boolean;
 }
@@ -32,7 +32,7 @@ interface Said {
  * `ERR_DWCP_UNSUPPORTED` if RDMA is required and this host has none.
  */
 export function rdmaPlan(
-  { transport = 'auto', requireTransport = false }: Said,
+  { transport = 'auto', requireTransport = false }: TransportOptions,
   absent: () => string | null,
 ): RdmaPlan | null {
   if (transport === 'tcp') return null;
@@ -51,7 +51,7 @@ export function rdmaPlan(
 
 /** The RDMA features that this host advertises in the link handshake. */
 export function rdmaFeatures(plan: RdmaPlan | null): readonly string[] {
-  return plan !== null && plan.absent === null ? [RDMA_FEATURE, RDMA_DIRECT_FEATURE] : [];
+  return plan !== null && plan.absent === null ? [RDMA_FEATURE, RDMA_ZERO_COPY_FEATURE] : [];
 }
 
 export function rdmaRequired(plan: RdmaPlan | null): readonly string[] {
@@ -63,22 +63,22 @@ export function agreedRdma(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,
-): { readonly wish: RdmaPolicy; readonly why: string; readonly isZeroCopy: boolean } {
+): { readonly policy: RdmaPolicy; readonly why: string; readonly isZeroCopy: boolean } {
   if (plan !== null && features.includes(RDMA_FEATURE)) {
-    const isZeroCopy = features.includes(RDMA_DIRECT_FEATURE);
-    return { wish: plan.isRequired ? 'require' : 'prefer', why: '', isZeroCopy };
+    const isZeroCopy = features.includes(RDMA_ZERO_COPY_FEATURE);
+    return { policy: plan.isRequired ? 'require' : 'prefer', why: '', isZeroCopy };
   }
-  if (plan?.transport !== 'rdma') return { wish: 'off', why: '', isZeroCopy: false };
-  return { wish: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isZeroCopy: false };
+  if (plan?.transport !== 'rdma') return { policy: 'off', why: '', isZeroCopy: false };
+  return { policy: 'off', why: plan.absent ?? `${peer} offers no RDMA`, isZeroCopy: false };
 }
 
 /** A link's transport, and the reason for any fallback. */
-export interface CarriedBy {
+export interface TransportInUse {
   readonly transport: 'tcp' | 'rdma' | null;
   readonly transportFallback: string | null;
 }
 
-export function transportOf(counters: BulkLinkCounters | undefined): CarriedBy {
+export function transportOf(counters: BulkLinkCounters | undefined): TransportInUse {
   if (counters === undefined || counters.streams === 0) {
     return { transport: null, transportFallback: counters?.rdma.fallback || null };
   }

@@ -12,7 +12,7 @@ export class LinkReports {
   readonly #waiting: LinkReport[] = [];
   readonly #peer: string;
   #reportedFailure: string | null = null;
-  #reportedTrouble: string | null = null;
+  #reportedStreamProblem: string | null = null;
 
   constructor(node: ActorRef<LinkReport>, peer: string) {
     this.#node = node;
@@ -33,9 +33,9 @@ export class LinkReports {
    * Reports why the connection to the peer has no data streams, or null once it has them. A
    * repeated report is dropped.
    */
-  trouble(error: DwcpError | null, context: LinkContext): void {
-    if ((error?.message ?? null) === this.#reportedTrouble) return;
-    this.#reportedTrouble = error?.message ?? null;
+  reportStreamProblem(error: DwcpError | null, context: LinkContext): void {
+    if ((error?.message ?? null) === this.#reportedStreamProblem) return;
+    this.#reportedStreamProblem = error?.message ?? null;
     this.tell({ type: 'linkTrouble', peer: this.#peer, error }, context);
   }
 
@@ -44,7 +44,7 @@ export class LinkReports {
    * to connect are dropped.
    */
   down(error: DwcpError, wasUp: boolean, context: LinkContext): void {
-    this.#reportedTrouble = null;
+    this.#reportedStreamProblem = null;
     if (!wasUp && this.#reportedFailure === error.code) return;
     const isIdentity = error.code === 'ERR_DWCP_IDENTITY';
     // If a working link was closed because the peer's certificate became invalid, do not suppress
@@ -57,7 +57,7 @@ export class LinkReports {
   /** Called when the link comes up, so that an earlier problem is reported again if it returns. */
   forgetProblems(): void {
     this.#reportedFailure = null;
-    this.#reportedTrouble = null;
+    this.#reportedStreamProblem = null;
   }
 
   flush(context: LinkContext): void {

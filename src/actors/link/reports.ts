@@ -45,7 +45,7 @@ export type LinkCommand =
   /**
    * Pings the peer. `onHeard` runs when the next frame arrives, or never if the link drops first.
    */
-  | { readonly type: 'probe'; readonly onHeard: () => void }
+  | { readonly type: 'probe'; readonly onPeerResponse: () => void }
   /** Announces a transfer of `bytes` bytes, so that the link can measure its network first. */
   | { readonly type: 'willSend'; readonly bytes: number }
   | { readonly type: 'setMode'; readonly policy: LinkMode | 'auto' }

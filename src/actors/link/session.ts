@@ -7,47 +7,47 @@ import type { LinkContext } from './messages.ts';
 import type { LinkStreams } from './streams.ts';
 
 /** What a session has once its handshake is complete: the agreed features and the data streams. */
-export interface Established {
+export interface EstablishedSession {
   readonly agreement: LinkAgreement;
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
 }
 
 const EAGER_PINGS = 15;
-const RESTING_GAP_US = 1_500_000;
+const IDLE_PING_GAP_US = 1_500_000;
 
 export class LinkSession {
   readonly number: number;
   readonly channel: ControlChannel;
   readonly handshake: LinkHandshake;
-  established: Established | null = null;
+  established: EstablishedSession | null = null;
   /** At least one bulk stream has joined, and the link has been reported as up. */
   isUp = false;
   /** The error of the last bulk stream that failed to join. */
-  trouble: DwcpError | null = null;
+  streamError: DwcpError | null = null;
   /**
    * Messages that the peer sent before our first bulk stream connected. They are delivered then.
    */
   early: dwcp.IEnvelope[] = [];
-  heardUs: number;
+  lastContactUs: number;
   /**
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
    */
   readonly probes: (() => void)[] = [];
   rttUs: number | null = null;
-  #freshUs: number | null = null;
+  #unreadRttUs: number | null = null;
   #pingedUs = 0;
   #pings = 0;
 
   constructor(
     number: number,
-    parts: { readonly channel: ControlChannel; readonly handshake: LinkHandshake },
+    dependencies: { readonly channel: ControlChannel; readonly handshake: LinkHandshake },
     nowUs: number,
   ) {
     this.number = number;
-    this.channel = parts.channel;
-    this.handshake = parts.handshake;
-    this.heardUs = nowUs;
+    this.channel = dependencies.channel;
+    this.handshake = dependencies.handshake;
+    this.lastContactUs = nowUs;
   }
 
   /**
@@ -63,7 +63,7 @@ export class LinkSession {
    */
   isPingDue(nowUs: number): boolean {
     const rests = this.#pings >= EAGER_PINGS && this.established?.streams.isIdle === true;
-    return !rests || nowUs - this.#pingedUs >= RESTING_GAP_US;
+    return !rests || nowUs - this.#pingedUs >= IDLE_PING_GAP_US;
   }
 
   ping(nowUs: number): boolean {
@@ -72,15 +72,15 @@ export class LinkSession {
     return this.send({ from: 'link', to: 'link', linkPing: { token: nowUs } });
   }
 
-  ponged(nowUs: number): void {
+  onPong(nowUs: number): void {
     this.rttUs = nowUs - this.#pingedUs;
-    this.#freshUs = this.rttUs;
+    this.#unreadRttUs = this.rttUs;
   }
 
   /** The round trip of a ping answered since the last call, or null. */
   takePingUs(): number | null {
-    const fresh = this.#freshUs;
-    this.#freshUs = null;
+    const fresh = this.#unreadRttUs;
+    this.#unreadRttUs = null;
     return fresh;
   }
 

@@ -5,9 +5,9 @@ import type {
   ControlTransport,
   HostPort,
 } from '../../ports/transport.ts';
+import type { EncryptionPolicy } from '../../protocols/link/encryption.ts';
+import type { ModeThresholds } from '../../protocols/link/mode-classifier.ts';
 import type { ModeLimits, ModePolicy } from '../../protocols/link/mode-governor.ts';
-import type { ModeThresholds } from '../../protocols/link/mode-judge.ts';
-import type { EncryptionPolicy } from '../../protocols/link/sealing.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorRef, Spawner } from '../host/system.ts';
 import type { RdmaPlan } from './rdma.ts';
@@ -63,7 +63,7 @@ export interface LinksOptions {
 export interface LinkGuard {
   /** The bytes that tell a peer, during the link handshake, which cluster this host belongs to. */
   introduction(peer: string): Uint8Array;
-  met(peer: string, introduction: Uint8Array): void;
+  onIntroduction(peer: string, introduction: Uint8Array): void;
   /**
    * Why `peer` must be disconnected, or null. It is called for every message, because either host
    * may learn its cluster's identity only after the link is up.
@@ -79,7 +79,7 @@ export interface PeerOptions {
   /** The address of the peer's control listener. */
   readonly address: HostPort;
   /** The cipher that this host wants for bulk frames with this peer. Defaults to `aes-128-gcm`. */
-  readonly sealing?: EncryptionPolicy;
+  readonly encryptionPolicy?: EncryptionPolicy;
 }
 
 export interface ListeningPorts {

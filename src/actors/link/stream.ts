@@ -104,7 +104,7 @@ class DialledStream {
         return;
       case 'joinTimeout': {
         const { address } = this.#options.dial;
-        this.#retry(context, joinTimedOut(address));
+        this.#retry(context, joinTimeoutError(address));
         return;
       }
       case 'sample':
@@ -151,7 +151,7 @@ class DialledStream {
         return;
       }
       case 'closed':
-        lost(event, this.#joined, this.#options, context);
+        onStreamLost(event, this.#joined, this.#options, context);
         // `lost` has already reported the failure of an established connection. Report it as a
         // failure to connect as well only if the transport is unsupported.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
@@ -188,7 +188,7 @@ export function acceptedStream(
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => {
       const { inbox, link, onJoined } = options;
-      inbox.handTo(context.listener((event) => ({ type: 'event', attempt: 0, event })));
+      inbox.setTarget(context.listener((event) => ({ type: 'event', attempt: 0, event })));
       inbox.stream.setCongestionControl(options.congestionControl);
       inbox.stream.attach(link);
       context.setTimer('sample', context.nowUs() + SAMPLE_US, { type: 'sample' });
@@ -197,7 +197,7 @@ export function acceptedStream(
     },
     behavior: (stream, message, context) => {
       const isLost = message.type === 'event' && message.event.type === 'closed';
-      if (message.type === 'event') lost(message.event, true, options, context);
+      if (message.type === 'event') onStreamLost(message.event, true, options, context);
       const alive = message.type !== 'sample' || sample(stream, context);
       if (isLost || !alive) context.stop(context.self);
       return stream;
@@ -206,7 +206,7 @@ export function acceptedStream(
   };
 }
 
-function lost(
+function onStreamLost(
   event: BulkStreamEvent,
   joined: boolean,
   options: StreamOptions,
@@ -227,7 +227,7 @@ function sample(stream: BulkStream | null, context: ActorContext<StreamMessage>)
   return true;
 }
 
-function joinTimedOut({ host, port }: HostPort): DwcpError {
+function joinTimeoutError({ host, port }: HostPort): DwcpError {
   const what = `a data connection for migrations timed out: ${host}:${port} did not complete its handshake in ${JOIN_TIMEOUT_US / 1e6} s`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check that no firewall blocks this port.',

@@ -41,7 +41,7 @@ interface Lane {
 const CONNECT_TIMEOUT_MS = 5000;
 const STREAMS_MAX = 512;
 /** How long to stop probing for more streams after an extra one did not help. */
-const AUTO_REST_US = 30_000_000;
+const AUTO_COOL_DOWN_US = 30_000_000;
 
 export class LinkStreams {
   readonly #options: LinkStreamsOptions;
@@ -52,7 +52,7 @@ export class LinkStreams {
   readonly #dedicated: SessionConnections;
   #spawned = 0;
   /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
-  #knowsKernel = false;
+  #hasWarnedOfKernel = false;
 
   constructor(options: LinkStreamsOptions, nowUs: number) {
     this.#options = options;
@@ -71,7 +71,7 @@ export class LinkStreams {
 
   start(context: LinkContext): void {
     const { dials, links, peer, bulk, agreement } = this.#options;
-    const isTcp = agreedRdma(links.rdma ?? null, peer.id, agreement).wish === 'off';
+    const isTcp = agreedRdma(links.rdma ?? null, peer.id, agreement).policy === 'off';
     bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicated : null;
     for (let index = 0; dials && index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
@@ -99,25 +99,25 @@ export class LinkStreams {
     if (dials || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
     inbox.stream.sendJoin(answer);
     const { congestionControl } = this.#settings;
-    const options = { ...this.#common(context), inbox, congestionControl };
+    const options = { ...this.#commonStreamOptions(context), inbox, congestionControl };
     this.#adopt(context.spawn(acceptedStream(options)), streamIndex, context);
   }
 
   joined(lane: number, stream: number, context: LinkContext): void {
     const known = this.#lanes.get(lane);
     if (known !== undefined) known.stream = stream;
-    const asked = this.#settings.congestionControl;
+    const requested = this.#settings.congestionControl;
     const lanes = this.#options.bulk.lanes().lanes;
-    const inUse = lanes.find((each) => each.stream === stream)?.congestionControl ?? asked;
-    if (inUse === asked || this.#knowsKernel) return;
-    this.#knowsKernel = true;
+    const inUse = lanes.find((each) => each.stream === stream)?.congestionControl ?? requested;
+    if (inUse === requested || this.#hasWarnedOfKernel) return;
+    this.#hasWarnedOfKernel = true;
     this.#log(
-      `the kernel uses congestion control ${inUse} instead of ${asked}: run modprobe tcp_${asked}`,
+      `the kernel uses congestion control ${inUse} instead of ${requested}: run modprobe tcp_${requested}`,
       context,
     );
   }
 
-  gone(path: string): void {
+  onStreamGone(path: string): void {
     for (const [number, { ref }] of this.#lanes) {
       if (ref.path === path) this.#forget(number);
     }
@@ -146,7 +146,7 @@ export class LinkStreams {
     // initial streams by itself, so a request now would add one too many.
     if (!this.#options.dials && sample.lanes.length === 0) return [];
     const effects = this.#climber.step({ nowUs, ...sample });
-    if (!this.#options.dials) return effects.map((effect) => this.#wish(effect));
+    if (!this.#options.dials) return effects.map((effect) => this.#toLaneRequest(effect));
     for (const effect of effects) {
       if (effect.type === 'addLane') this.#add(effect.reason, context);
       else this.#drop(effect.lane, effect.reason, context);
@@ -159,11 +159,11 @@ export class LinkStreams {
   }
 
   /** Carries out the peer's request to add or drop a stream, within this host's limits. */
-  grant(wish: dwcp.ILinkLaneWish, context: LinkContext): void {
+  grant(request: dwcp.ILinkLaneWish, context: LinkContext): void {
     if (!this.#options.dials || this.#climber === null) return;
-    const reason = `${this.#options.peer.id}: ${wish.reason ?? ''}`;
-    if (wish.add) return this.#add(reason, context);
-    const lane = [...this.#lanes].find(([, each]) => each.streamIndex === wish.dropStreamIndex);
+    const reason = `${this.#options.peer.id}: ${request.reason ?? ''}`;
+    if (request.add) return this.#add(reason, context);
+    const lane = [...this.#lanes].find(([, each]) => each.streamIndex === request.dropStreamIndex);
     if (lane !== undefined) this.#drop(lane[0], reason, context);
   }
 
@@ -171,20 +171,20 @@ export class LinkStreams {
    * Adds one data connection (stream) if the limit allows. Only the host that dialled can add one,
    * so the other host returns a request to send to it.
    */
-  press(context: LinkContext): { wish: dwcp.ILinkLaneWish | null; problem: string | null } {
+  addStream(context: LinkContext): { request: dwcp.ILinkLaneWish | null; problem: string | null } {
     const { max } = this.#settings.streams;
     const count = this.#lanes.size;
     if (this.#climber === null)
-      return { wish: null, problem: `the number of streams is fixed at ${max}` };
+      return { request: null, problem: `the number of streams is fixed at ${max}` };
     if (count >= max)
-      return { wish: null, problem: `the link already has ${count} of at most ${max} streams` };
+      return { request: null, problem: `the link already has ${count} of at most ${max} streams` };
     const reason = 'one more stream: a migration is not converging';
-    if (!this.#options.dials) return { wish: { add: true, reason }, problem: null };
+    if (!this.#options.dials) return { request: { add: true, reason }, problem: null };
     this.#add(reason, context);
-    return { wish: null, problem: null };
+    return { request: null, problem: null };
   }
 
-  #wish(effect: ClimberEffect): dwcp.ILinkLaneWish {
+  #toLaneRequest(effect: ClimberEffect): dwcp.ILinkLaneWish {
     const { reason } = effect;
     if (effect.type === 'addLane') return { add: true, reason };
     return { dropStreamIndex: this.#lanes.get(effect.lane)?.streamIndex ?? 0, reason };
@@ -192,9 +192,11 @@ export class LinkStreams {
 
   #add(reason: string, context: LinkContext): void {
     if (this.#lanes.size >= this.#settings.streams.max) return;
-    const taken = new Set([...this.#lanes.values()].map(({ streamIndex }) => streamIndex));
+    const usedStreamIndexes = new Set(
+      [...this.#lanes.values()].map(({ streamIndex }) => streamIndex),
+    );
     let index = 0;
-    while (taken.has(index)) index += 1;
+    while (usedStreamIndexes.has(index)) index += 1;
     this.#dial(index, context);
     this.#log(reason, context);
   }
@@ -222,9 +224,9 @@ export class LinkStreams {
     const { peer, agreement } = this.#options;
     const { host, port } = agreement.peerBulk;
     // If the peer listens on a wildcard address, dial the address of its control channel.
-    const anywhere = ['', '0.0.0.0', '::'].includes(host);
+    const isAnyAddress = ['', '0.0.0.0', '::'].includes(host);
     return {
-      address: { host: anywhere ? peer.address.host : host, port },
+      address: { host: isAnyAddress ? peer.address.host : host, port },
       localAddress: null,
       congestionControl: this.#settings.congestionControl,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
@@ -234,7 +236,7 @@ export class LinkStreams {
   #dial(streamIndex: number, context: LinkContext): void {
     const { links, peer, key } = this.#options;
     const options = dialledStream({
-      ...this.#common(context),
+      ...this.#commonStreamOptions(context),
       bulk: links.bulk,
       dial: this.#dialOptions(),
       nodeId: links.nodeId,
@@ -246,7 +248,7 @@ export class LinkStreams {
     this.#adopt(context.spawn(options), streamIndex, context);
   }
 
-  #common(context: LinkContext): StreamOptions {
+  #commonStreamOptions(context: LinkContext): StreamOptions {
     const { links, peer, session, bulk } = this.#options;
     this.#spawned += 1;
     const lane = this.#spawned;
@@ -270,11 +272,11 @@ export class LinkStreams {
   #adopt(ref: ActorRef<StreamMessage>, streamIndex: number, context: LinkContext): void {
     const { session } = this.#options;
     this.#lanes.set(this.#spawned, { ref, streamIndex, stream: null });
-    context.watch(ref, (gone) => ({ type: 'streamGone', session, gone }));
+    context.watch(ref, (termination) => ({ type: 'streamGone', session, gone: termination }));
   }
 }
 
 function climberOf({ streams: { min, max } }: LinkSettings): StreamClimber | null {
   if (min === max) return null;
-  return new StreamClimber({ streamsMin: min, streamsMax: max, restUs: AUTO_REST_US });
+  return new StreamClimber({ streamsMin: min, streamsMax: max, coolDownUs: AUTO_COOL_DOWN_US });
 }

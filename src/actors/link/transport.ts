@@ -47,7 +47,7 @@ const JOIN_TIMEOUT_US = 5_000_000;
  * The most accepted bulk connections that have not yet said which peer they come from. It equals
  * the number of streams that one peer may dial at once.
  */
-const MAX_STRANGERS = 512;
+const UNIDENTIFIED_STREAMS_MAX = 512;
 const FAREWELL_US = 2_000_000;
 const MAILBOX_LIMIT = 1024;
 const INCARNATION_BYTES = 16;
@@ -76,12 +76,12 @@ class Transport {
   readonly #control: OwnedControl;
   readonly #links = new Map<string, ActorRef<LinkMessage>>();
   readonly #addresses = new Map<string, string>();
-  readonly #strangers = new Map<number, BulkInbox>();
+  readonly #unidentifiedStreams = new Map<number, BulkInbox>();
   readonly #calls: LinkCalls;
   #bulkPort = 0;
   #isListening = false;
   /** Peers that were added before this host was listening and had a port to announce. */
-  readonly #early: PeerOptions[] = [];
+  readonly #pendingPeers: PeerOptions[] = [];
   #streams = 0;
   /** Counts the links that were replaced after an address change, to give each a unique name. */
   #replaced = 0;
@@ -124,7 +124,7 @@ class Transport {
 
   close(): void {
     this.#control.close();
-    for (const inbox of this.#strangers.values()) inbox.stream.close();
+    for (const inbox of this.#unidentifiedStreams.values()) inbox.stream.close();
     this.#options.bulk.close();
   }
 
@@ -136,9 +136,9 @@ class Transport {
       case 'channel':
         return this.#onChannel(message.channel, context);
       case 'meet':
-        return this.#meetPeer(message.peer, context);
+        return this.#addPeer(message.peer, context);
       case 'part':
-        return this.#part(message.peer, context);
+        return this.#removePeer(message.peer, context);
       case 'dismiss': {
         const { peer } = message;
         return context.setTimer(`part-${peer}`, context.nowUs() + FAREWELL_US, {
@@ -151,14 +151,14 @@ class Transport {
         return context.effect(() => this.#calls.call(address, peer, own, done));
       }
       case 'stream':
-        this.#meet(message.stream, context);
+        this.#acceptStream(message.stream, context);
         return;
       case 'streamEvent':
         this.#introduce(message.number, message.event, context);
         return;
       case 'joinTimeout':
-        this.#strangers.get(message.number)?.stream.close();
-        this.#strangers.delete(message.number);
+        this.#unidentifiedStreams.get(message.number)?.stream.close();
+        this.#unidentifiedStreams.delete(message.number);
         return;
     }
   }
@@ -169,7 +169,7 @@ class Transport {
     // can only be the peer announcing its address (see `calls.ts`).
     if (nodeId < channel.peer) return this.#calls.answer(channel);
     const woken = this.#links.has(channel.peer) ? null : (onDial?.(channel.peer) ?? null);
-    if (woken !== null) this.#meetPeer(woken, context);
+    if (woken !== null) this.#addPeer(woken, context);
     const link = this.#links.get(channel.peer);
     if (link === undefined) this.#calls.answer(channel);
     else if (link.tell({ type: 'accepted', channel }) !== 'accepted') channel.close();
@@ -183,20 +183,20 @@ class Transport {
       return;
     }
     this.#isListening = true;
-    for (const peer of [...peers, ...this.#early.splice(0)]) this.#meetPeer(peer, context);
+    for (const peer of [...peers, ...this.#pendingPeers.splice(0)]) this.#addPeer(peer, context);
     const ports = { controlPort: outcome.value.port, bulkPort: this.#bulkPort };
     context.effect(() => onListening({ ok: true, value: ports }));
   }
 
-  #meetPeer(peer: PeerOptions, context: Context): void {
-    if (!this.#isListening) return void this.#early.push(peer);
+  #addPeer(peer: PeerOptions, context: Context): void {
+    if (!this.#isListening) return void this.#pendingPeers.push(peer);
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
     if (this.#addresses.get(peer.id) === address) return;
     // A replacement link needs a new actor name, because the old actor's name stays taken until the
     // current message has been handled.
     const prefix = this.#links.has(peer.id) ? `${++this.#replaced}-` : '';
-    this.#part(peer.id, context);
+    this.#removePeer(peer.id, context);
     this.#addresses.set(peer.id, address);
     const options = {
       links: this.#options,
@@ -210,7 +210,7 @@ class Transport {
     this.#links.set(peer.id, context.spawn({ ...link, name: prefix + link.name }));
   }
 
-  #part(peer: string, context: Context): void {
+  #removePeer(peer: string, context: Context): void {
     const link = this.#links.get(peer);
     if (link === undefined) return;
     this.#links.delete(peer);
@@ -224,8 +224,8 @@ class Transport {
     context.effect(() => void this.#options.report.tell({ type: 'linkDown', peer, error }));
   }
 
-  #meet(stream: BulkStream, context: Context): void {
-    if (this.#strangers.size >= MAX_STRANGERS) {
+  #acceptStream(stream: BulkStream, context: Context): void {
+    if (this.#unidentifiedStreams.size >= UNIDENTIFIED_STREAMS_MAX) {
       stream.close();
       return;
     }
@@ -234,16 +234,16 @@ class Transport {
     const tell = context.listener<BulkStreamEvent>((event) => {
       return { type: 'streamEvent', number, event };
     });
-    this.#strangers.set(number, new BulkInbox(stream, tell));
+    this.#unidentifiedStreams.set(number, new BulkInbox(stream, tell));
     const atUs = context.nowUs() + JOIN_TIMEOUT_US;
     context.setTimer(`join-${number}`, atUs, { type: 'joinTimeout', number });
   }
 
   /** Hands a stream to the link of the peer that it names. That link then authenticates it. */
   #introduce(number: number, event: BulkStreamEvent, context: Context): void {
-    const inbox = this.#strangers.get(number);
+    const inbox = this.#unidentifiedStreams.get(number);
     if (inbox === undefined || event.type === 'challenge') return;
-    this.#strangers.delete(number);
+    this.#unidentifiedStreams.delete(number);
     context.cancelTimer(`join-${number}`);
     if (event.type === 'closed') {
       inbox.stream.close();

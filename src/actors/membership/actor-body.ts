@@ -3,12 +3,12 @@ import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
 import type { ProtocolGroup } from '../protocols.ts';
 
 /** The host table in the log has changed. This is also the actor's first message. */
-export interface HostsNews {
+export interface HostsMessage {
   readonly type: 'hosts';
 }
 
 export interface ActorBody<M> {
-  receive(news: M, context: ActorContext<M>): void;
+  receive(message: M, context: ActorContext<M>): void;
   close?(): void;
 }
 
@@ -18,14 +18,14 @@ export function spawnBody<M>(
   host: ActorHost,
   name: string,
   group: Pick<ProtocolGroup, 'onHosts'>,
-  open: (context: ActorContext<M | HostsNews>) => ActorBody<M | HostsNews>,
-): ActorRef<M | HostsNews> {
-  const actor = host.spawn<ActorBody<M | HostsNews>, M | HostsNews>({
+  open: (context: ActorContext<M | HostsMessage>) => ActorBody<M | HostsMessage>,
+): ActorRef<M | HostsMessage> {
+  const actor = host.spawn<ActorBody<M | HostsMessage>, M | HostsMessage>({
     name,
     mailboxLimit: MAILBOX_LIMIT,
     initialState: open,
-    behavior: (body, news, context) => {
-      body.receive(news, context);
+    behavior: (body, message, context) => {
+      body.receive(message, context);
       return body;
     },
     onStop: (body) => body.close?.(),

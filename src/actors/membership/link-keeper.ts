@@ -9,16 +9,16 @@ import {
 } from '../../protocols/membership/link-leases.ts';
 import { firstBeatUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
-import { lost } from '../link/errors.ts';
-import type { PeerLinks, PeerNews } from '../router.ts';
-import type { HostsNews } from './actor-body.ts';
-import type { LinkNeeds, LinkNeedsParts } from './link-needs.ts';
+import { linkLostError } from '../link/errors.ts';
+import type { PeerEvent, PeerLinks } from '../router.ts';
+import type { HostsMessage } from './actor-body.ts';
+import type { LinkNeeds, LinkNeedsDependencies } from './link-needs.ts';
 import { followReferral, referralFor } from './referral.ts';
-import { Strangers } from './strangers.ts';
+import { UnlinkedPeers } from './unlinked-peers.ts';
 
-export type KeeperNews =
-  | PeerNews
-  | HostsNews
+export type LinkKeeperMessage =
+  | PeerEvent
+  | HostsMessage
   | { readonly type: 'look' }
   /**
    * Opens links to the hosts that the placement planner may migrate VMs to. `onLinked` is called
@@ -26,27 +26,27 @@ export type KeeperNews =
    */
   | { readonly type: 'survey'; readonly onLinked: () => void };
 
-export interface KeeperParts extends LinkNeedsParts {
+export interface KeeperDependencies extends LinkNeedsDependencies {
   readonly needs: LinkNeeds;
   readonly links: PeerLinks;
   readonly isPlanning: () => boolean;
-  readonly onLooked: () => void;
+  readonly onPolled: () => void;
 }
 
-type Context = ActorContext<KeeperNews>;
+type Context = ActorContext<LinkKeeperMessage>;
 
 /**
  * A message to this address asks the peer to keep the link open. It may also carry the address of a
  * voter, for a host that is joining the cluster.
  */
-export const KEEP = 'keep';
-const LOOK_EVERY_US = 1_000_000;
-const SURVEY_LOOK_US = 100_000;
+export const KEEP_LINK_PATH = 'keep';
+const POLL_INTERVAL_US = 1_000_000;
+const SURVEY_POLL_US = 100_000;
 
 export class LinkKeeper {
-  readonly #parts: KeeperParts;
+  readonly #dependencies: KeeperDependencies;
   readonly #leases = new LinkLeases();
-  readonly #strangers: Strangers;
+  readonly #unlinkedPeers: UnlinkedPeers;
   readonly #surveys: (() => void)[] = [];
   /**
    * The peers kept connected for the placement plan in progress. They are picked by free memory,
@@ -54,59 +54,67 @@ export class LinkKeeper {
    */
   #surveyed: readonly string[] | null = null;
 
-  constructor(parts: KeeperParts) {
-    this.#parts = parts;
-    this.#strangers = new Strangers(parts);
+  constructor(dependencies: KeeperDependencies) {
+    this.#dependencies = dependencies;
+    this.#unlinkedPeers = new UnlinkedPeers(dependencies);
   }
 
-  receive(news: KeeperNews, context: Context): void {
-    switch (news.type) {
+  receive(message: LinkKeeperMessage, context: Context): void {
+    switch (message.type) {
       case 'linkUp': {
-        const linkCall = referralFor(news.peer, this.#parts);
+        const linkCall = referralFor(message.peer, this.#dependencies);
         if (linkCall)
           context.effect(() =>
-            this.#parts.links.send(news.peer, { from: KEEP, to: KEEP, linkCall }),
+            this.#dependencies.links.send(message.peer, {
+              from: KEEP_LINK_PATH,
+              to: KEEP_LINK_PATH,
+              linkCall,
+            }),
           );
-        return this.#step({ type: 'linkUp', peer: news.peer }, context);
+        return this.#step({ type: 'linkUp', peer: message.peer }, context);
       }
       case 'linkDown':
-        return this.#step({ type: 'linkDown', peer: news.peer }, context);
+        return this.#step({ type: 'linkDown', peer: message.peer }, context);
       case 'envelope': {
-        const { linkCall } = news.envelope;
-        if (linkCall) context.effect(() => followReferral(linkCall, this.#parts));
-        return this.#step({ type: 'kept', peer: news.peer }, context);
+        const { linkCall } = message.envelope;
+        if (linkCall) context.effect(() => followReferral(linkCall, this.#dependencies));
+        return this.#step({ type: 'kept', peer: message.peer }, context);
       }
       case 'survey':
-        this.#surveys.push(news.onLinked);
-        return this.#look(context);
+        this.#surveys.push(message.onLinked);
+        return this.#poll(context);
       case 'hosts':
       case 'look':
-        return this.#look(context);
+        return this.#poll(context);
     }
   }
 
-  #look(context: Context): void {
-    const { needs, peers, view, isPlanning, onLooked } = this.#parts;
+  #poll(context: Context): void {
+    const { needs, peers, view, isPlanning, onPolled } = this.#dependencies;
     const nowUs = context.nowUs();
     const isDown = (peer: string): boolean => this.#leases.isDown(peer, nowUs);
     const isSurveying = this.#surveys.length > 0;
-    this.#surveyed = isSurveying || isPlanning() ? (this.#surveyed ?? needs.surveyed()) : null;
+    this.#surveyed =
+      isSurveying || isPlanning() ? (this.#surveyed ?? needs.placementCandidates()) : null;
     for (const peer of this.#surveyed ?? []) needs.use(peer);
-    const wanted = needs.wanted(nowUs, isDown);
-    this.#step({ type: 'look', wanted, open: peers.opened().map(({ id }) => id) }, context);
-    context.effect(onLooked);
-    for (const peer of this.#strangers.overdue(nowUs)) context.effect(() => peers.forget(peer));
+    const wantedPeers = needs.wanted(nowUs, isDown);
+    this.#step(
+      { type: 'look', wanted: wantedPeers, open: peers.opened().map(({ id }) => id) },
+      context,
+    );
+    context.effect(onPolled);
+    for (const peer of this.#unlinkedPeers.overdue(nowUs)) context.effect(() => peers.forget(peer));
     // Give each unreachable peer an error to show in the status. If the peer is the side that
     // dials, this host never sees a connection error of its own.
-    for (const peer of wanted) {
+    for (const peer of wantedPeers) {
       const isUnexplained = isDown(peer) && !view.links.has(peer) && !view.problems.has(peer);
       if (isUnexplained && peers.isOnDemand(peer))
-        view.problems.set(peer, lost(peer, 'no connection could be established'));
+        view.problems.set(peer, linkLostError(peer, 'no connection could be established'));
     }
-    if (isSurveying && [...wanted].every((peer) => view.links.has(peer) || isDown(peer))) {
+    if (isSurveying && [...wantedPeers].every((peer) => view.links.has(peer) || isDown(peer))) {
       for (const onLinked of this.#surveys.splice(0)) context.effect(onLinked);
     }
-    const atUs = isSurveying ? nowUs + SURVEY_LOOK_US : firstBeatUs(nowUs, LOOK_EVERY_US);
+    const atUs = isSurveying ? nowUs + SURVEY_POLL_US : firstBeatUs(nowUs, POLL_INTERVAL_US);
     context.setTimer('look', atUs, { type: 'look' });
   }
 
@@ -117,7 +125,7 @@ export class LinkKeeper {
   }
 
   #perform({ type, peer }: LeaseEffect): void {
-    const { peers, links, needs, view } = this.#parts;
+    const { peers, links, needs, view } = this.#dependencies;
     if (type === 'open') {
       view.problems.delete(peer);
       return peers.open(peer);
@@ -126,7 +134,7 @@ export class LinkKeeper {
     // non-voter that knows no leader, because the cluster may have grown without its knowledge.
     if (!peers.isLarge && !needs.isAdrift) return;
     if (type === 'close') peers.close(peer);
-    else if (type === 'knock') peers.knock(peer);
-    else links.send(peer, { from: KEEP, to: KEEP });
+    else if (type === 'knock') peers.requestDial(peer);
+    else links.send(peer, { from: KEEP_LINK_PATH, to: KEEP_LINK_PATH });
   }
 }

@@ -9,7 +9,7 @@ import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { NodeView } from '../view/view.ts';
 import type { PeerBook } from './peers.ts';
 
-export interface LinkNeedsParts {
+export interface LinkNeedsDependencies {
   readonly self: string;
   readonly log: AppliedLog;
   readonly peers: PeerBook;
@@ -19,8 +19,8 @@ export interface LinkNeedsParts {
 /** The limit on links that a host opens for migrations, plans and shared state combined. */
 const IN_USE_MAX = 256;
 /** How long a link stays open after `use` requested it. Call `use` again to keep it longer. */
-const USE_LASTS_US = 2_000_000;
-const ENDED: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
+const LINK_USE_TTL_US = 2_000_000;
+const FINAL_PHASES: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 export class LinkNeeds {
   neighbours: readonly string[] = [];
@@ -29,7 +29,7 @@ export class LinkNeeds {
    * until the next call of `wanted` sets it.
    */
   readonly #used = new Map<string, number | null>();
-  readonly #parts: LinkNeedsParts;
+  readonly #dependencies: LinkNeedsDependencies;
   #sources: readonly string[] = [];
   /**
    * The hosts from which this host should fetch the replicated log. The list is computed on demand,
@@ -38,16 +38,16 @@ export class LinkNeeds {
   #feeders: readonly string[] | null = null;
   #ledUs: number | null = null;
 
-  constructor(parts: LinkNeedsParts) {
-    this.#parts = parts;
-    parts.log.hostListeners.push(() => {
+  constructor(dependencies: LinkNeedsDependencies) {
+    this.#dependencies = dependencies;
+    dependencies.log.hostListeners.push(() => {
       this.#feeders = null;
     });
   }
 
   /** This host is a voter, a learner, or a removed voter whose vote is still needed. */
-  get isSeated(): boolean {
-    const { self, log } = this.#parts;
+  get isConsensusMember(): boolean {
+    const { self, log } = this.#dependencies;
     return (
       (log.machine.hosts.get(self)?.seat ?? 'none') !== 'none' || log.status?.vote === 'needed'
     );
@@ -55,7 +55,7 @@ export class LinkNeeds {
 
   /** This host is not a voter and knows no leader. */
   get isAdrift(): boolean {
-    return !this.isSeated && this.#parts.log.group().leader === null;
+    return !this.isConsensusMember && this.#dependencies.log.group().leader === null;
   }
 
   /**
@@ -63,8 +63,8 @@ export class LinkNeeds {
    * no single voter is trusted to supply the log.
    */
   get #isVerifying(): boolean {
-    const { era, carried } = this.#parts.log.machine.charter;
-    return era.engine === 'pbft' || carried?.engine === 'pbft';
+    const { era, passedProposal } = this.#dependencies.log.machine.eraVoting;
+    return era.engine === 'pbft' || passedProposal?.engine === 'pbft';
   }
 
   /** Marks the link to `peer` as in use. Returns true if it was not in use before. */
@@ -75,7 +75,8 @@ export class LinkNeeds {
   }
 
   mayBringLog(peer: string): boolean {
-    if (this.#parts.peers.isConfigured(peer) || this.isSeated || this.#isVerifying) return true;
+    if (this.#dependencies.peers.isConfigured(peer) || this.isConsensusMember || this.#isVerifying)
+      return true;
     const voters = this.#voters();
     return voters.length === 0 || voters.includes(peer) || this.#sources.includes(peer);
   }
@@ -84,8 +85,8 @@ export class LinkNeeds {
    * The live peers that the placement planner may migrate VMs to, those with most free memory
    * first.
    */
-  surveyed(): readonly string[] {
-    const { peers, view } = this.#parts;
+  placementCandidates(): readonly string[] {
+    const { peers, view } = this.#dependencies;
     return peers
       .list()
       .filter(({ id }) => view.unhealthy.get(id) !== 'dead')
@@ -96,12 +97,12 @@ export class LinkNeeds {
   }
 
   wanted(nowUs: number, isDown: (peer: string) => boolean): ReadonlySet<string> {
-    const { self, peers: book } = this.#parts;
+    const { self, peers: book } = this.#dependencies;
     const peers = book.list().map(({ id }) => id);
     if (this.#ledUs === null || !this.isAdrift) this.#ledUs = nowUs;
     const leaderlessUs = nowUs - this.#ledUs;
     const voters = this.#voters();
-    this.#sources = this.isSeated
+    this.#sources = this.isConsensusMember
       ? voters
       : logSources({
           self,
@@ -112,10 +113,13 @@ export class LinkNeeds {
           leaderlessUs,
         });
     for (const [peer, untilUs] of this.#used) {
-      if (untilUs === null) this.#used.set(peer, nowUs + USE_LASTS_US);
+      if (untilUs === null) this.#used.set(peer, nowUs + LINK_USE_TTL_US);
       else if (nowUs >= untilUs) this.#used.delete(peer);
     }
-    const inUse = [...new Set([...this.#movingWith(), ...this.#used.keys()])].slice(0, IN_USE_MAX);
+    const inUse = [...new Set([...this.#migrationPeers(), ...this.#used.keys()])].slice(
+      0,
+      IN_USE_MAX,
+    );
     const needed = new Set([...this.neighbours, ...this.#sources, ...inUse]);
     return new Set(
       peers.filter(
@@ -125,14 +129,14 @@ export class LinkNeeds {
   }
 
   #feedersAmong(voters: readonly string[]): readonly string[] {
-    const { self, log, peers } = this.#parts;
+    const { self, log, peers } = this.#dependencies;
     if (this.#feeders !== null) return this.#feeders;
     const others = log.machine.hosts
       .list()
       .filter(({ seat }) => seat === 'none')
       .sort((a, b) => a.number - b.number)
       .map(({ host }) => host);
-    this.#feeders = feedersOf(self, { voters, others, fedMax: peers.meshHostsMax });
+    this.#feeders = feedersOf(self, { voters, others, fanOutMax: peers.meshHostsMax });
     return this.#feeders;
   }
 
@@ -141,21 +145,26 @@ export class LinkNeeds {
    * initial voters, so the voters stored in the address book are used until it catches up.
    */
   #voters(): readonly string[] {
-    const { log, peers } = this.#parts;
+    const { log, peers } = this.#dependencies;
     const { hosts } = log.machine;
-    const remembered = hosts.isBootstrapping ? peers.seated() : [];
+    const remembered = hosts.isBootstrapping ? peers.consensusMembers() : [];
     if (remembered.length > 0) return remembered;
-    const seated = hosts.list().flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
-    return [...seated, ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host))];
+    const consensusMembers = hosts
+      .list()
+      .flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
+    return [
+      ...consensusMembers,
+      ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host)),
+    ];
   }
 
   /**
    * The peers that this host has unfinished migrations with. Running migrations come before queued
    * ones, so that the limit on links cuts off the queued ones first.
    */
-  #movingWith(): readonly string[] {
-    return [...this.#parts.view.migrations.values()]
-      .filter(({ phase }) => !ENDED.has(phase))
+  #migrationPeers(): readonly string[] {
+    return [...this.#dependencies.view.migrations.values()]
+      .filter(({ phase }) => !FINAL_PHASES.has(phase))
       .sort((a, b) => Number(a.isWaiting === true) - Number(b.isWaiting === true))
       .map(({ side, from, to }) => (side === 'source' ? to : from));
   }

@@ -4,27 +4,27 @@
  * and would waste seconds on each that does not supply it.
  */
 import type { ActorRef, TellResult } from '../host/system.ts';
-import type { PeerNews } from '../router.ts';
+import type { PeerEvent } from '../router.ts';
 
-export class LogGate implements ActorRef<PeerNews> {
+export class LogGate implements ActorRef<PeerEvent> {
   readonly path: string;
   readonly incarnation: number;
-  readonly #speaker: ActorRef<PeerNews>;
+  readonly #replica: ActorRef<PeerEvent>;
   readonly #mayPass: (peer: string) => boolean;
   /** The `linkUp` events that have been withheld so far, by peer. */
-  readonly #held = new Map<string, PeerNews>();
+  readonly #withheldLinkUps = new Map<string, PeerEvent>();
 
-  constructor(speaker: ActorRef<PeerNews>, mayPass: (peer: string) => boolean) {
-    this.path = speaker.path;
-    this.incarnation = speaker.incarnation;
-    this.#speaker = speaker;
+  constructor(replica: ActorRef<PeerEvent>, mayPass: (peer: string) => boolean) {
+    this.path = replica.path;
+    this.incarnation = replica.incarnation;
+    this.#replica = replica;
     this.#mayPass = mayPass;
   }
 
-  tell(news: PeerNews): TellResult {
-    if (news.type === 'linkDown') this.#held.delete(news.peer);
-    if (news.type !== 'linkUp' || this.#mayPass(news.peer)) return this.#speaker.tell(news);
-    this.#held.set(news.peer, news);
+  tell(event: PeerEvent): TellResult {
+    if (event.type === 'linkDown') this.#withheldLinkUps.delete(event.peer);
+    if (event.type !== 'linkUp' || this.#mayPass(event.peer)) return this.#replica.tell(event);
+    this.#withheldLinkUps.set(event.peer, event);
     return 'accepted';
   }
 
@@ -33,8 +33,9 @@ export class LogGate implements ActorRef<PeerNews> {
    * `mayPass` may have changed.
    */
   reconsider(): void {
-    for (const [peer, news] of this.#held) {
-      if (this.#mayPass(peer) && this.#speaker.tell(news) === 'accepted') this.#held.delete(peer);
+    for (const [peer, event] of this.#withheldLinkUps) {
+      if (this.#mayPass(peer) && this.#replica.tell(event) === 'accepted')
+        this.#withheldLinkUps.delete(peer);
     }
   }
 }

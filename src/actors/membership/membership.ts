@@ -11,40 +11,40 @@ import type {
   MembershipTimer,
 } from '../../protocols/membership/types.ts';
 import type { ActorContext } from '../host/system.ts';
-import type { Protocol, ProtocolParts } from '../protocols.ts';
-import type { PeerNews } from '../router.ts';
-import { type HostsNews, spawnBody } from './actor-body.ts';
+import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerEvent } from '../router.ts';
+import { type HostsMessage, spawnBody } from './actor-body.ts';
 import { decodeMembership, encodeMembership } from './wire.ts';
 
-type MembershipNews =
-  | PeerNews
-  | HostsNews
+type MembershipActorMessage =
+  | PeerEvent
+  | HostsMessage
   | { readonly type: 'renewed' }
   | { readonly type: 'timer'; readonly timer: MembershipTimer };
 
-type Context = ActorContext<MembershipNews>;
+type Context = ActorContext<MembershipActorMessage>;
 
 export const membershipProtocol: Protocol = {
   prefix: 'membership',
-  spawn: (host, parts) => {
-    const actor = spawnBody<MembershipNews>(
+  spawn: (host, dependencies) => {
+    const actor = spawnBody<MembershipActorMessage>(
       host,
       'membership',
-      parts.group,
-      () => new MembershipActor(parts),
+      dependencies.group,
+      () => new MembershipActor(dependencies),
     );
-    parts.notary.onRenewed(() => actor.tell({ type: 'renewed' }));
+    dependencies.notary.onRenewed(() => actor.tell({ type: 'renewed' }));
     return actor;
   },
 };
 
 class MembershipActor {
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #core: Membership;
 
-  constructor(parts: ProtocolParts) {
-    const { self, random, group, notary } = parts;
-    this.#parts = parts;
+  constructor(dependencies: ProtocolDependencies) {
+    const { self, random, group, notary } = dependencies;
+    this.#dependencies = dependencies;
     this.#core = new Membership({
       self,
       notary,
@@ -53,30 +53,30 @@ class MembershipActor {
     });
   }
 
-  receive(news: MembershipNews, context: Context): void {
-    const input = this.#inputOf(news);
+  receive(message: MembershipActorMessage, context: Context): void {
+    const input = this.#inputOf(message);
     if (input === null) return;
     for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() })) {
       this.#perform(effect, context);
     }
   }
 
-  #inputOf(news: MembershipNews): WithoutTime<MembershipInput> | null {
-    switch (news.type) {
+  #inputOf(event: MembershipActorMessage): WithoutTime<MembershipInput> | null {
+    switch (event.type) {
       case 'hosts': {
-        const hosts = this.#parts.group.hosts();
-        this.#parts.view.membersAre(hosts);
+        const hosts = this.#dependencies.group.hosts();
+        this.#dependencies.view.setMembers(hosts);
         return { type: 'hosts', rings: new Rings(hosts) };
       }
       case 'renewed':
       case 'timer':
-        return news;
+        return event;
       case 'linkUp':
       case 'linkDown':
-        return { type: news.type, peer: news.peer };
+        return { type: event.type, peer: event.peer };
       case 'envelope': {
-        const message = decodeMembership(news.envelope.body ?? new Uint8Array());
-        return message === null ? null : { type: 'heard', from: news.peer, message };
+        const message = decodeMembership(event.envelope.body ?? new Uint8Array());
+        return message === null ? null : { type: 'heard', from: event.peer, message };
       }
     }
   }
@@ -85,16 +85,16 @@ class MembershipActor {
     switch (effect.type) {
       case 'send': {
         const { to, message } = effect;
-        return context.effect(() => this.#parts.send(to, encodeMembership(message)));
+        return context.effect(() => this.#dependencies.send(to, encodeMembership(message)));
       }
       case 'setTimer': {
         const { timer, atUs } = effect;
         return context.setTimer(timer, atUs, { type: 'timer', timer });
       }
       case 'changed':
-        return this.#parts.view.showMember(effect.member, effect.health);
+        return this.#dependencies.view.showMember(effect.member, effect.health);
       case 'neighbours':
-        return this.#parts.group.neighboursAre(effect.hosts);
+        return this.#dependencies.group.setNeighbours(effect.hosts);
     }
   }
 }

@@ -20,7 +20,7 @@ const KEY = 'peers/met';
  */
 const MESH_HOSTS_MAX = 32;
 
-interface MetPeer extends PeerAddress {
+interface LearnedPeer extends PeerAddress {
   /** The peer was a voter or a learner when this host last received the log. */
   readonly isSeated?: boolean;
 }
@@ -29,7 +29,7 @@ export interface PeerBookOptions {
   readonly self: string;
   readonly configured: readonly PeerAddress[];
   /** The peers that this host had learned before it restarted. See {@link readPeers}. */
-  readonly met: readonly MetPeer[];
+  readonly learnedPeers: readonly LearnedPeer[];
   /** Overrides {@link MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
   readonly meshHostsMax?: number | undefined;
   readonly storage: Storage;
@@ -38,16 +38,16 @@ export interface PeerBookOptions {
 
 export class PeerBook {
   readonly #options: PeerBookOptions;
-  readonly #met: Map<string, MetPeer>;
+  readonly #learnedPeers: Map<string, LearnedPeer>;
   /** The peers, other than configured ones, whose link is neither up nor being dialled. */
   readonly #closed: Set<string>;
   #links: { readonly transport: ActorRef<TransportMessage>; readonly own: HostPort } | null = null;
 
   constructor(options: PeerBookOptions) {
     this.#options = options;
-    this.#met = new Map(options.met.map((peer) => [peer.id, peer]));
-    for (const { id } of options.configured) this.#met.delete(id);
-    this.#closed = new Set(this.isLarge ? this.#met.keys() : []);
+    this.#learnedPeers = new Map(options.learnedPeers.map((peer) => [peer.id, peer]));
+    for (const { id } of options.configured) this.#learnedPeers.delete(id);
+    this.#closed = new Set(this.isLarge ? this.#learnedPeers.keys() : []);
   }
 
   get meshHostsMax(): number {
@@ -57,11 +57,14 @@ export class PeerBook {
   /** In a large cluster, links to learned peers are opened only on demand. */
   get isLarge(): boolean {
     const { configured } = this.#options;
-    return this.#met.size > 0 && 1 + configured.length + this.#met.size > this.meshHostsMax;
+    return (
+      this.#learnedPeers.size > 0 &&
+      1 + configured.length + this.#learnedPeers.size > this.meshHostsMax
+    );
   }
 
   has(id: string): boolean {
-    return this.#met.has(id) || this.isConfigured(id);
+    return this.#learnedPeers.has(id) || this.isConfigured(id);
   }
 
   isConfigured(id: string): boolean {
@@ -69,7 +72,7 @@ export class PeerBook {
   }
 
   isOnDemand(id: string): boolean {
-    return this.isLarge && this.#met.has(id);
+    return this.isLarge && this.#learnedPeers.has(id);
   }
 
   isClosed(id: string): boolean {
@@ -81,13 +84,15 @@ export class PeerBook {
     return this.list().filter(({ id }) => !this.#closed.has(id));
   }
 
-  seated(): readonly string[] {
-    return [...this.#met.values()].flatMap(({ id, isSeated }) => (isSeated === true ? [id] : []));
+  consensusMembers(): readonly string[] {
+    return [...this.#learnedPeers.values()].flatMap(({ id, isSeated }) =>
+      isSeated === true ? [id] : [],
+    );
   }
 
   /** All peers, with the configured ones first. */
   list(): readonly PeerAddress[] {
-    return [...this.#options.configured, ...this.#met.values()];
+    return [...this.#options.configured, ...this.#learnedPeers.values()];
   }
 
   /** This host's listening address. Null until it is listening. */
@@ -95,13 +100,13 @@ export class PeerBook {
     return this.#links?.own ?? null;
   }
 
-  linksAre(transport: ActorRef<TransportMessage>, own: HostPort): void {
-    this.#links = { transport, own };
-    for (const { id } of this.opened()) this.#meet(id);
+  setTransport(transport: ActorRef<TransportMessage>, ownAddress: HostPort): void {
+    this.#links = { transport, own: ownAddress };
+    for (const { id } of this.opened()) this.#addToTransport(id);
   }
 
   open(id: string): void {
-    if (this.#closed.delete(id)) this.#meet(id);
+    if (this.#closed.delete(id)) this.#addToTransport(id);
   }
 
   close(id: string): void {
@@ -113,7 +118,7 @@ export class PeerBook {
   /**
    * Asks a peer to dial us. This is needed because only the host with the lower name dials a link.
    */
-  knock(id: string): void {
+  requestDial(id: string): void {
     const address = this.list().find((peer) => peer.id === id);
     const links = this.#links;
     if (id > this.#options.self || !address || links === null || isAnyAddress(links.own.host))
@@ -126,57 +131,65 @@ export class PeerBook {
    * unknown.
    */
   dialledBy(id: string): PeerOptions | null {
-    const peer = this.#met.get(id);
+    const peer = this.#learnedPeers.get(id);
     this.#closed.delete(id);
     return peer === undefined ? null : this.#options.linkTo(peer);
   }
 
   /** Notes the address that a host or an operator gave, and opens the link to that host. */
-  met(id: string, address: HostPort): void {
-    if (this.#note({ ...this.#met.get(id), id, host: address.host, port: address.port }))
-      this.#keep();
+  learnedPeers(id: string, address: HostPort): void {
+    if (
+      this.#recordAddress({
+        ...this.#learnedPeers.get(id),
+        id,
+        host: address.host,
+        port: address.port,
+      })
+    )
+      this.#store();
     this.open(id);
   }
 
   /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
-  hostsAre(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
+  updateHosts(hosts: readonly GroupHost[], wereDismissed: (host: string) => boolean): void {
     const changed = hosts.filter(({ host: id, address, seat }) => {
       // The log has an empty address for a host that has not announced one.
-      const at = addressForm.read(address) ?? this.#met.get(id);
+      const at = addressForm.read(address) ?? this.#learnedPeers.get(id);
       return (
         at !== undefined &&
-        this.#note({ id, host: at.host, port: at.port, isSeated: seat !== 'none' })
+        this.#recordAddress({ id, host: at.host, port: at.port, isSeated: seat !== 'none' })
       );
     });
-    for (const id of [...this.#met.keys()].filter(wereDismissed)) this.forget(id);
+    for (const id of [...this.#learnedPeers.keys()].filter(wereDismissed)) this.forget(id);
     if (!this.isLarge) for (const id of [...this.#closed]) this.open(id);
-    if (changed.length > 0) this.#keep();
+    if (changed.length > 0) this.#store();
   }
 
   forget(id: string): void {
-    this.#met.delete(id);
+    this.#learnedPeers.delete(id);
     this.#closed.delete(id);
     this.#links?.transport.tell({ type: 'dismiss', peer: id });
-    this.#keep();
+    this.#store();
   }
 
   /**
    * Stores a peer's address, and returns true if anything changed. Never overrides an address from
    * the configuration.
    */
-  #note(peer: MetPeer): boolean {
+  #recordAddress(peer: LearnedPeer): boolean {
     const { id, host, port, isSeated } = peer;
-    const known = this.#met.get(id);
+    const knownPeer = this.#learnedPeers.get(id);
     if (id === this.#options.self || this.isConfigured(id)) return false;
-    if (known?.host === host && known.port === port && known.isSeated === isSeated) return false;
-    this.#met.set(id, peer);
-    if (known === undefined) this.#closed.add(id);
-    else if (!this.#closed.has(id)) this.#meet(id);
+    if (knownPeer?.host === host && knownPeer.port === port && knownPeer.isSeated === isSeated)
+      return false;
+    this.#learnedPeers.set(id, peer);
+    if (knownPeer === undefined) this.#closed.add(id);
+    else if (!this.#closed.has(id)) this.#addToTransport(id);
     return true;
   }
 
-  #meet(id: string): void {
-    const peer = this.#met.get(id);
+  #addToTransport(id: string): void {
+    const peer = this.#learnedPeers.get(id);
     if (peer) this.#links?.transport.tell({ type: 'meet', peer: this.#options.linkTo(peer) });
   }
 
@@ -186,13 +199,19 @@ export class PeerBook {
    */
   call(address: HostPort, done: Completion<string>): void {
     const links = this.#links;
-    if (links === null || isAnyAddress(links.own.host)) return done(failed(nowhere(links?.own)));
+    if (links === null || isAnyAddress(links.own.host))
+      return done(failed(noReachableAddressError(links?.own)));
     const called: Completion<string> = (outcome) => {
-      if (outcome.ok) this.met(outcome.value, address);
+      if (outcome.ok) this.learnedPeers(outcome.value, address);
       done(outcome);
     };
-    const told = links.transport.tell({ type: 'call', address, own: links.own, done: called });
-    if (told !== 'accepted')
+    const tellResult = links.transport.tell({
+      type: 'call',
+      address,
+      own: links.own,
+      done: called,
+    });
+    if (tellResult !== 'accepted')
       done(
         failed(
           new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
@@ -202,8 +221,8 @@ export class PeerBook {
       );
   }
 
-  #keep(): void {
-    const bytes = new TextEncoder().encode(JSON.stringify([...this.#met.values()]));
+  #store(): void {
+    const bytes = new TextEncoder().encode(JSON.stringify([...this.#learnedPeers.values()]));
     // A lost write is harmless: after a restart, addresses are learned again from the replicated
     // log or when a peer announces itself.
     this.#options.storage.put(KEY, bytes, () => {});
@@ -211,9 +230,9 @@ export class PeerBook {
 }
 
 export function readPeers(storage: Storage, done: Completion<readonly PeerAddress[]>): void {
-  storage.list('peers/', (listed) => {
-    if (!listed.ok) return done(listed);
-    const record = listed.value.find(({ key }) => key === KEY);
+  storage.list('peers/', (listing) => {
+    if (!listing.ok) return done(listing);
+    const record = listing.value.find(({ key }) => key === KEY);
     done(succeeded(record === undefined ? [] : parse(record.value)));
   });
 }
@@ -237,8 +256,8 @@ export function isAnyAddress(host: string): boolean {
   return host === '0.0.0.0' || host === '::' || host === '';
 }
 
-function nowhere(own: HostPort | undefined): DwcpError {
-  const what = `this host listens on ${own?.host ?? 'nothing yet'}, which is not an address that other hosts can connect to`;
+function noReachableAddressError(ownAddress: HostPort | undefined): DwcpError {
+  const what = `this host listens on ${ownAddress?.host ?? 'nothing yet'}, which is not an address that other hosts can connect to`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'Set listen to an address that the other hosts can reach, and restart the agent.',
   });

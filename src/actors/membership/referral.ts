@@ -4,7 +4,7 @@
  */
 import type { dwcp } from '#wire';
 import { address as addressForm } from '../../util/input/address.ts';
-import type { LinkNeedsParts } from './link-needs.ts';
+import type { LinkNeedsDependencies } from './link-needs.ts';
 
 /**
  * Returns the address of a reachable voter for a joining `peer` to contact. Returns null if `peer`
@@ -12,7 +12,7 @@ import type { LinkNeedsParts } from './link-needs.ts';
  */
 export function referralFor(
   peer: string,
-  { self, log, peers, view }: LinkNeedsParts,
+  { self, log, peers, view }: LinkNeedsDependencies,
 ): dwcp.ILinkCall | null {
   const { hosts } = log.machine;
   if (hosts.get(self)?.seat !== 'none' || hosts.get(peer) !== null) return null;
@@ -24,7 +24,10 @@ export function referralFor(
 }
 
 /** Contacts the voter that a peer referred us to, unless this host is already in a cluster. */
-export function followReferral(referral: dwcp.ILinkCall, { log, peers }: LinkNeedsParts): void {
+export function followReferral(
+  referral: dwcp.ILinkCall,
+  { log, peers }: LinkNeedsDependencies,
+): void {
   const address = addressForm.read(referral);
   if (address !== null && log.machine.hosts.list().length === 0) peers.call(address, () => {});
 }

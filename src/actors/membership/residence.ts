@@ -9,7 +9,7 @@ import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { isAnyAddress, type PeerBook } from './peers.ts';
 
-export interface ResidenceParts {
+export interface ResidenceDependencies {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
@@ -17,13 +17,13 @@ export interface ResidenceParts {
 }
 
 export class Residence {
-  readonly #parts: ResidenceParts;
-  #said = '';
+  readonly #dependencies: ResidenceDependencies;
+  #proposedAddress = '';
 
-  constructor(parts: ResidenceParts) {
-    this.#parts = parts;
-    parts.log.hostListeners.push(() => this.look());
-    parts.log.voterListeners.push(() => this.look());
+  constructor(dependencies: ResidenceDependencies) {
+    this.#dependencies = dependencies;
+    dependencies.log.hostListeners.push(() => this.syncAddresses());
+    dependencies.log.voterListeners.push(() => this.syncAddresses());
   }
 
   /**
@@ -31,21 +31,21 @@ export class Residence {
    * Does nothing while the cluster has only its initial hosts: they know each other from their
    * configuration, and the first dwcp release could not decode the proposal.
    */
-  look(): void {
-    const { self, log, ownership, peers } = this.#parts;
+  syncAddresses(): void {
+    const { self, log, ownership, peers } = this.#dependencies;
     const { hosts } = log.machine;
     if (hosts.isBootstrapping) return;
     const isNeeded = (host: string): boolean =>
       log.mayNeedVoteOf(host) || missedRecovery(log.machine, host);
-    peers.hostsAre(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
+    peers.updateHosts(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
     const { own } = peers;
-    const known = hosts.get(self);
-    if (own === null || known === null || isAnyAddress(own.host)) return;
+    const ownHostRecord = hosts.get(self);
+    if (own === null || ownHostRecord === null || isAnyAddress(own.host)) return;
     const address = formatAddress(own);
-    if (known.address === address || this.#said === address) return;
-    this.#said = address;
+    if (ownHostRecord.address === address || this.#proposedAddress === address) return;
+    this.#proposedAddress = address;
     ownership.propose({ type: 'locate', host: self, address }, null, (outcome) => {
-      if (!outcome.ok || !outcome.value.ok) this.#said = '';
+      if (!outcome.ok || !outcome.value.ok) this.#proposedAddress = '';
     });
   }
 }

@@ -8,15 +8,23 @@ const HEALTH: readonly Health[] = ['alive', 'suspect', 'dead'];
 
 export function encodeMembership(message: MembershipMessage): Uint8Array {
   const { incarnation, proof, digest, statements } = message;
-  const said = statements.map(({ health, ...rest }) => ({
+  const wireStatements = statements.map(({ health, ...rest }) => ({
     ...rest,
     health: HEALTH.indexOf(health),
   }));
-  const wire = { incarnation, proof, digest, statements: said, ...whatToWire(message) };
+  const wire = {
+    incarnation,
+    proof,
+    digest,
+    statements: wireStatements,
+    ...messageBodyToWire(message),
+  };
   return dwcp.MembershipMessage.encode(wire).finish();
 }
 
-function whatToWire(message: MembershipMessage): Partial<dwcp.MembershipMessage.$Properties> {
+function messageBodyToWire(
+  message: MembershipMessage,
+): Partial<dwcp.MembershipMessage.$Properties> {
   switch (message.type) {
     case 'ping':
     case 'ack': {
@@ -36,20 +44,20 @@ function whatToWire(message: MembershipMessage): Partial<dwcp.MembershipMessage.
 
 /** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeMembership(body: Uint8Array): MembershipMessage | null {
-  const wire = decoded(dwcp.MembershipMessage, body);
+  const wire = tryDecode(dwcp.MembershipMessage, body);
   if (wire === null) return null;
-  const statements = (wire.statements ?? []).map(statementIn);
+  const statements = (wire.statements ?? []).map(statementFromWire);
   const incarnation = wire.incarnation ?? 0;
-  const known = statements.filter((statement) => statement !== null);
-  if (known.length < statements.length || !isCount(incarnation)) return null;
+  const validStatements = statements.filter((statement) => statement !== null);
+  if (validStatements.length < statements.length || !isCount(incarnation)) return null;
   const head = {
     incarnation,
-    proof: proofIn(wire.proof),
+    proof: proofFromWire(wire.proof),
     digest: wire.digest ?? 0,
-    statements: known,
+    statements: validStatements,
   };
-  const { ping, ack, ask, asked, news, table } = wire;
-  if (news) return { type: 'news', ...head };
+  const { ping, ack, ask, asked, news: message, table } = wire;
+  if (message) return { type: 'news', ...head };
   if (table) return { type: 'table', wantsAnswer: table.wantsAnswer ?? false, ...head };
   const sequence = (ping ?? ack ?? ask ?? asked)?.sequence ?? 0;
   if (!isCount(sequence)) return null;
@@ -62,25 +70,25 @@ export function decodeMembership(body: Uint8Array): MembershipMessage | null {
   return ack ? { type: 'ack', sequence, origin, ...head } : null;
 }
 
-function statementIn(wire: dwcp.IMemberStatement): Statement | null {
+function statementFromWire(wire: dwcp.IMemberStatement): Statement | null {
   const { member, accuser } = wire;
   const health = HEALTH[wire.health ?? 0];
   const incarnation = wire.incarnation ?? 0;
   if (!isName(member) || health === undefined || !isCount(incarnation)) return null;
-  const statement = { member, health, incarnation, proof: proofIn(wire.proof) };
+  const statement = { member, health, incarnation, proof: proofFromWire(wire.proof) };
   if (!accuser) return statement;
   return isName(accuser) ? { ...statement, accuser } : null;
 }
 
 /** Copies the bytes, because a subarray would keep its whole frame in memory. */
-function proofIn(bytes: Uint8Array | null | undefined): Uint8Array | null {
+function proofFromWire(bytes: Uint8Array | null | undefined): Uint8Array | null {
   return bytes && bytes.length > 0 && bytes.length <= PROOF_BYTES_MAX
     ? new Uint8Array(bytes)
     : null;
 }
 
 /** Decodes a protobuf message of the given `type`. Returns null if the bytes are not valid. */
-export function decoded<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | null {
+export function tryDecode<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint8Array): T | null {
   try {
     return type.decode(bytes);
   } catch {

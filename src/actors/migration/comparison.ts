@@ -1,7 +1,7 @@
 /** What users are told about the comparison of a migrated VM with its source. */
 import type { MigrationReceipt } from '../../api.ts';
 import type { Verification } from '../../protocols/migration/source.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { verdictOf } from '../../protocols/migration/verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -11,12 +11,12 @@ type Comparison = Pick<
 >;
 
 export function comparisonOf(
-  terms: MigrationTerms,
+  parameters: MigrationParameters,
   verification: Verification | null,
   isPostcopy: boolean,
 ): Comparison {
   if (verification === null) {
-    const unverifiedReason = whyNotCompared(terms, isPostcopy);
+    const unverifiedReason = reasonNotCompared(parameters, isPostcopy);
     return {
       comparedPages: 0,
       differentPages: 0,
@@ -39,7 +39,7 @@ export function comparisonOf(
   };
 }
 
-function whyNotCompared({ verify }: MigrationTerms, isPostcopy: boolean): string {
+function reasonNotCompared({ verify }: MigrationParameters, isPostcopy: boolean): string {
   if (isPostcopy) return 'post-copy ran the VM before all of its memory had arrived';
   if (verify === 'off') return 'the comparison was off';
   return 'the destination runs an older release that cannot compare after the switchover; --verify strict compares before it';
@@ -49,7 +49,7 @@ function whyNotCompared({ verify }: MigrationTerms, isPostcopy: boolean): string
  * Returns the error to report if the VM's memory or disks at the destination differ from those at
  * the source, or else null.
  */
-export function differenceIn(receipt: MigrationReceipt): DwcpError | null {
+export function mismatchErrorOf(receipt: MigrationReceipt): DwcpError | null {
   const { guest, from, to, differentPages, comparedPages, disks } = receipt;
   if (differentPages === 0) return null;
   const damaged = disks.filter(({ verified }) => verified === false).map(({ name }) => name);

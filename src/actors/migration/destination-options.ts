@@ -6,7 +6,7 @@ import type {
   DestinationResult,
 } from '../../protocols/migration/destination.ts';
 import type { Completion } from '../../util/errors.ts';
-import type { SessionLink, SessionParts, SessionStatus } from './shell.ts';
+import type { SessionDependencies, SessionLink, SessionStatus } from './shell.ts';
 
 export interface DestinationSpec {
   readonly migrationId: string;
@@ -19,7 +19,7 @@ export interface DestinationSpec {
   readonly arrived: Guest | null;
 }
 
-export interface DestinationSessionOptions extends DestinationSpec, SessionParts {
+export interface DestinationSessionOptions extends DestinationSpec, SessionDependencies {
   readonly to: string;
   readonly hypervisor: Hypervisor | null;
   /** A function, because a recovered migration is older than the embedder's services. */

@@ -3,8 +3,8 @@ import type { HoldStatus } from '../../api.ts';
 import {
   type DestinationMachine,
   type DestinationResult,
-  nameOf,
-  termsOf,
+  initialParameters,
+  vmNameAndEpoch,
 } from '../../protocols/migration/destination.ts';
 import type { MigrationMessage } from '../../protocols/migration/types.ts';
 import { faultOf } from '../view/view.ts';
@@ -25,7 +25,7 @@ export class DestinationReport {
   }
 
   get isHeld(): boolean {
-    return termsOf(this.#options.begin)?.isHeld === true;
+    return initialParameters(this.#options.begin)?.isHeld === true;
   }
 
   roundDone(message: RoundDone): void {
@@ -40,30 +40,30 @@ export class DestinationReport {
       ...NO_TRANSFER,
       remainingBytes,
       migrationId,
-      guest: nameOf(begin).guestName,
+      guest: vmNameAndEpoch(begin).guestName,
       from,
       to,
       side: 'destination',
       phase: result === null ? DESTINATION_PHASES[phase] : finalPhase(result),
       round,
-      totalBytes: termsOf(begin)?.memoryBytes ?? 0,
+      totalBytes: initialParameters(begin)?.memoryBytes ?? 0,
       goodputBytesPerSec: 0,
       etaMs: null,
       reason,
-      hold: this.#hold(isLinked),
+      hold: this.#holdStatus(isLinked),
       error: faultOf(result?.type === 'refused' ? result.error : failure),
       receipt: null,
     };
   }
 
-  #hold(isLinked: boolean): HoldStatus | null {
-    const { cutoverAt = null } = termsOf(this.#options.begin) ?? {};
+  #holdStatus(isLinked: boolean): HoldStatus | null {
+    const { cutoverAt = null } = initialParameters(this.#options.begin) ?? {};
     const { phase } = this.#machine;
     if (!this.isHeld || phase === 'discarding' || phase === 'finished') return null;
     const isCuttingOver = phase !== 'preparing' && phase !== 'receiving';
-    const told = this.#last?.heldDowntimeMs ?? null;
-    const isHolding = phase === 'receiving' && told !== null;
-    const downtimeMs = isHolding && isLinked ? told : null;
+    const reportedDowntimeMs = this.#last?.heldDowntimeMs ?? null;
+    const isHolding = phase === 'receiving' && reportedDowntimeMs !== null;
+    const downtimeMs = isHolding && isLinked ? reportedDowntimeMs : null;
     return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: null };
   }
 }

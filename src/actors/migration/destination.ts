@@ -18,31 +18,40 @@ import {
   type DestinationInput,
   DestinationMachine,
   type DestinationResult,
-  nameOf,
+  vmNameAndEpoch,
 } from '../../protocols/migration/destination.ts';
 import { ReturnLog, type ReturnPiece } from '../../protocols/migration/return-log.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
 import { DestinationReport } from './destination-report.ts';
-import { recheck, resumeLeft } from './guest-operations.ts';
-import { onceWritable } from './handover.ts';
-import { OpenEnd } from './open-end.ts';
-import { ProgramCall } from './program.ts';
-import { notReattachable, replacementLost, returnPathStalled } from './session-errors.ts';
-import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
-import { descriptionOf } from './terms.ts';
+import { EmbedderPreparation } from './embedder-preparation.ts';
+import { recheck, resumeRecoveredGuest } from './guest-operations.ts';
+import { deferUntilWritable } from './handover.ts';
+import { OpenMigrationSide } from './open-side.ts';
+import { descriptionOf } from './parameters.ts';
+import {
+  notReattachableError,
+  replacementLostError,
+  returnPathStalledError,
+} from './session-errors.ts';
+import {
+  MigrationShell,
+  type SessionCommand,
+  type SessionLinkEvent,
+  tooLateToCancelError,
+} from './shell.ts';
 import { sessionPath } from './wire.ts';
 
 export type DestinationMessage =
   | SessionCommand
   | { readonly type: 'input'; readonly input: DestinationInput }
   | { readonly type: 'incoming'; readonly outcome: Outcome<IncomingGuest> }
-  | Arrived;
+  | ArrivedMessage;
 
-interface Arrived {
+interface ArrivedMessage {
   readonly type: 'running';
   readonly outcome: Outcome<Guest>;
   readonly state: GuestState;
@@ -54,16 +63,16 @@ export class DestinationSession {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
   readonly #shell: MigrationShell<DestinationMessage>;
-  readonly #end: OpenEnd;
-  readonly #program: ProgramCall;
+  readonly #end: OpenMigrationSide;
+  readonly #embedderPreparation: EmbedderPreparation;
   #incoming: IncomingGuest | null = null;
   /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
-  #left: Guest | null;
+  #recoveredGuest: Guest | null;
   /**
    * The bytes that the destination QEMU sent back to the source (QEMU's return path), kept for
    * retransmission until they are acknowledged. Each new QEMU process gets a new buffer.
    */
-  #returns = new ReturnLog();
+  #returnLog = new ReturnLog();
   readonly #report: DestinationReport;
   #received: Guest | null = null;
   #isFinished = false;
@@ -71,11 +80,11 @@ export class DestinationSession {
   constructor(options: DestinationSessionOptions, context: Context) {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
-    this.#left = options.arrived;
-    this.#end = new OpenEnd(options.arrived);
+    this.#recoveredGuest = options.arrived;
+    this.#end = new OpenMigrationSide(options.arrived);
     this.#shell = new MigrationShell(migrationId, link, options);
-    this.#program = new ProgramCall(options);
-    const { needsPreparation } = this.#program;
+    this.#embedderPreparation = new EmbedderPreparation(options);
+    const { needsPreparation } = this.#embedderPreparation;
     const machine = { migrationId, self: to, from, begin, needsPreparation };
     this.#machine = new DestinationMachine(machine);
     this.#report = new DestinationReport(options, this.#machine);
@@ -87,7 +96,7 @@ export class DestinationSession {
   }
 
   stopped(): void {
-    this.#program.end();
+    this.#embedderPreparation.end();
     if (!this.#isFinished) this.#end.detach();
   }
 
@@ -95,15 +104,15 @@ export class DestinationSession {
     if (this.#isFinished) return;
     switch (message.type) {
       case 'news':
-        return this.#news(message.news, context);
+        return this.#onLinkEvent(message.event, context);
       case 'incoming':
-        return this.#prepared(message.outcome, context);
+        return this.#onPrepared(message.outcome, context);
       case 'running':
-        return this.#running(message, context);
+        return this.#onRunning(message, context);
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
-        return this.#applied(message.vm, context);
+        return this.#onOwnershipApplied(message.vm, context);
       case 'cutover':
       case 'discardCopy':
       case 'copyGone':
@@ -121,28 +130,28 @@ export class DestinationSession {
    * session, and such an old state would look like an abort. The notification is therefore used
    * only to learn of the `prepare` entry, and the current state is read for everything else.
    */
-  #applied(news: VmOwnership | null, context: Context): void {
+  #onOwnershipApplied(event: VmOwnership | null, context: Context): void {
     const { migrationId, ownership } = this.#options;
-    const isPrepare = news?.migration?.migrationId === migrationId;
-    if (isPrepare) this.#step({ type: 'applied', vm: news }, context);
+    const isPrepare = event?.migration?.migrationId === migrationId;
+    if (isPrepare) this.#step({ type: 'applied', vm: event }, context);
     this.#step({ type: 'applied', vm: ownership.get(this.#guestName) }, context);
   }
 
   #cancel(done: Completion<void>, context: Context): void {
     if (!this.#machine.isUndecided) {
-      return context.effect(() => done(failed(tooLate(this.#options.migrationId))));
+      return context.effect(() => done(failed(tooLateToCancelError(this.#options.migrationId))));
     }
     this.#step({ type: 'cancel' }, context);
     context.effect(() => done(succeeded(undefined)));
   }
 
   get #guestName(): string {
-    return nameOf(this.#options.begin).guestName;
+    return vmNameAndEpoch(this.#options.begin).guestName;
   }
 
-  #news(news: LinkNews, context: Context): void {
-    if (news.type === 'envelope') this.#onReturnPath(news.envelope, context);
-    const input = this.#shell.translate(news);
+  #onLinkEvent(event: SessionLinkEvent, context: Context): void {
+    if (event.type === 'envelope') this.#onReturnPath(event.envelope, context);
+    const input = this.#shell.translate(event);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
       this.#report.roundDone(input.message);
@@ -157,7 +166,7 @@ export class DestinationSession {
    * the source reconnects (`reattach`). The source sends its acknowledgement first.
    */
   #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
-    if (returnTaken && !this.#returns.taken(returnTaken.bytes ?? 0)) {
+    if (returnTaken && !this.#returnLog.acknowledge(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `protocol error in a migration: the source ${this.#options.from} acknowledged more bytes than the destination QEMU of "${this.#guestName}" had sent back to it`,
@@ -166,11 +175,12 @@ export class DestinationSession {
       return this.#step({ type: 'incomingFailed', error }, context);
     }
     if (!reattach) return;
-    for (const piece of this.#returns.untaken()) context.effect(() => this.#sendReturn(piece));
+    for (const piece of this.#returnLog.unacknowledgedPieces())
+      context.effect(() => this.#sendReturn(piece));
   }
 
-  #sayBack(data: Uint8Array): boolean {
-    const piece = this.#returns.say(data);
+  #sendReturnBytes(data: Uint8Array): boolean {
+    const piece = this.#returnLog.append(data);
     if (piece !== null) this.#sendReturn(piece);
     return piece !== null;
   }
@@ -182,16 +192,16 @@ export class DestinationSession {
     this.#shell.sendEnvelope({ from: path, to: path, returnBytes });
   }
 
-  #prepared(outcome: Outcome<IncomingGuest>, context: Context): void {
+  #onPrepared(outcome: Outcome<IncomingGuest>, context: Context): void {
     if (outcome.ok) {
       this.#incoming = outcome.value;
       this.#shell.incoming = outcome.value;
-      this.#left = null;
+      this.#recoveredGuest = null;
     }
     this.#step({ type: 'prepared', outcome }, context);
   }
 
-  #running({ outcome, state }: Arrived, context: Context): void {
+  #onRunning({ outcome, state }: ArrivedMessage, context: Context): void {
     const { epoch } = this.#machine;
     if (outcome.ok) this.#received = outcome.value;
     const reference: Outcome<GuestReference> = outcome.ok
@@ -203,7 +213,7 @@ export class DestinationSession {
   }
 
   #step(input: DestinationInput, context: Context): void {
-    if (input.type === 'stored') this.#shell.noteStored(input);
+    if (input.type === 'stored') this.#shell.markDurable(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     for (const effect of effects) this.#perform(effect, context);
@@ -214,9 +224,9 @@ export class DestinationSession {
     const incoming = this.#incoming;
     switch (effect.type) {
       case 'askProgram':
-        return this.#program.ask(context, toInput);
+        return this.#embedderPreparation.request(context, toInput);
       case 'abandonProgram':
-        return context.effect(() => this.#program.end());
+        return context.effect(() => this.#embedderPreparation.end());
       case 'prepareIncoming':
         return this.#prepare(effect.terms, context);
       case 'resumeIncoming':
@@ -226,32 +236,32 @@ export class DestinationSession {
         const done = context.completion<Uint8Array>((outcome) =>
           toInput({ type: 'hashReceived', firstPage, outcome }),
         );
-        const { hashReceived } = prepared(incoming);
+        const { hashReceived } = requirePrepared(incoming);
         if (hashReceived === undefined)
-          return context.effect(() => done(failed(notReattachable())));
+          return context.effect(() => done(failed(notReattachableError())));
         return context.effect(() =>
-          prepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
+          requirePrepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
         );
       }
       case 'recheck': {
         const done = context.completion<void>((outcome) =>
           toInput({ ...effect, type: 'rechecked', outcome }),
         );
-        return context.effect(() => recheck(prepared(incoming), done));
+        return context.effect(() => recheck(requirePrepared(incoming), done));
       }
       case 'load': {
         const done = context.completion<void>((outcome) => toInput({ type: 'loaded', outcome }));
-        return context.effect(() => prepared(incoming).loaded(done));
+        return context.effect(() => requirePrepared(incoming).loaded(done));
       }
       case 'resume':
         return this.#resume(context);
       case 'arrivePaused':
-        return this.#arriveHeld(context);
+        return this.#arrivePaused(context);
       case 'discard': {
         const done = context.completion<void>((outcome) => toInput({ type: 'discarded', outcome }));
-        const left = this.#left;
-        if (left !== null) return context.effect(() => left.kill(done));
-        return context.effect(() => prepared(incoming).discard(done));
+        const recoveredGuest = this.#recoveredGuest;
+        if (recoveredGuest !== null) return context.effect(() => recoveredGuest.kill(done));
+        return context.effect(() => requirePrepared(incoming).discard(done));
       }
       case 'abandonStart':
         return context.effect(() => effect.slow.abandon?.());
@@ -269,15 +279,15 @@ export class DestinationSession {
     }
   }
 
-  #prepare(terms: MigrationTerms, context: Context): void {
+  #prepare(parameters: MigrationParameters, context: Context): void {
     const { hypervisor } = this.#options;
-    this.#returns = new ReturnLog();
+    this.#returnLog = new ReturnLog();
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
-    const options = this.#incomingOptions(terms, context);
+    const options = this.#incomingOptions(parameters, context);
     if (hypervisor === null || options === null) {
       const error = new DwcpError(
         'ERR_DWCP_UNSUPPORTED',
-        `${this.#options.to} cannot run VMs of kind ${terms.guestKind}`,
+        `${this.#options.to} cannot run VMs of kind ${parameters.guestKind}`,
         { hint: 'Choose another destination: dwcp host list' },
       );
       return context.effect(() => done(failed(error)));
@@ -286,27 +296,27 @@ export class DestinationSession {
   }
 
   /** Reopens an interrupted migration. The old receiver is closed first, to stop late writes. */
-  #resumeIncoming(terms: MigrationTerms, context: Context): void {
+  #resumeIncoming(parameters: MigrationParameters, context: Context): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
-    const options = this.#incomingOptions(terms, context);
+    const options = this.#incomingOptions(parameters, context);
     const resume = (guest: Guest): void => {
       const { hypervisor } = this.#options;
-      if (hypervisor === null || options === null) return done(failed(notReattachable()));
+      if (hypervisor === null || options === null) return done(failed(notReattachableError()));
       const opening = this.#end.opening(done);
       if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, opening);
-      this.#returns = new ReturnLog();
+      this.#returnLog = new ReturnLog();
       hypervisor.prepareIncoming({ ...options, former: guest }, opening);
     };
-    const left = this.#left;
-    if (left !== null) return context.effect(() => resume(left));
-    const { suspend } = prepared(this.#incoming);
-    if (suspend === undefined) return context.effect(() => done(failed(notReattachable())));
+    const recoveredGuest = this.#recoveredGuest;
+    if (recoveredGuest !== null) return context.effect(() => resume(recoveredGuest));
+    const { suspend } = requirePrepared(this.#incoming);
+    if (suspend === undefined) return context.effect(() => done(failed(notReattachableError())));
     context.effect(() =>
       this.#incoming?.suspend?.((guest) => (guest.ok ? resume(guest.value) : done(guest))),
     );
   }
 
-  #incomingOptions(terms: MigrationTerms, context: Context): IncomingOptions | null {
+  #incomingOptions(parameters: MigrationParameters, context: Context): IncomingOptions | null {
     const onFailure = context.listener<DwcpError>((error) =>
       toInput({ type: 'incomingFailed', error }),
     );
@@ -314,11 +324,11 @@ export class DestinationSession {
     // Fail the migration if our mailbox refuses news of a process, because the stored record of the
     // incoming VM would otherwise name none, or a dead one.
     const onProcess = (input: DestinationInput): void => {
-      if (tell(input) !== 'accepted') void onFailure(replacementLost());
+      if (tell(input) !== 'accepted') void onFailure(replacementLostError());
     };
     const link = this.#shell.link;
     if (link === null) return null;
-    const { migrationId, transferId, epoch, verify, digestKey = null } = terms;
+    const { migrationId, transferId, epoch, verify, digestKey = null } = parameters;
     return {
       migrationId,
       transferId,
@@ -326,39 +336,43 @@ export class DestinationSession {
       verify,
       digestKey,
       link: link.bulk,
-      description: descriptionOf(terms, this.#options),
-      mayPostcopy: terms.allowPostcopy,
+      description: descriptionOf(parameters, this.#options),
+      mayPostcopy: parameters.allowPostcopy,
       onFailure: (error) => void onFailure(error),
       onProgress: (slow) => void tell({ type: 'incomingProgress', slow }),
       onStarted: (reference) => onProcess({ type: 'incomingStarted', reference }),
       onReplaced: (reference, reason) => onProcess({ type: 'incomingReplaced', reference, reason }),
       onReturn: (data) => {
-        if (!this.#sayBack(data)) void onFailure(returnPathStalled());
+        if (!this.#sendReturnBytes(data)) void onFailure(returnPathStalledError());
       },
     };
   }
 
   /** Resumes the received VM. The log must already have committed the migration. */
   #resume(context: Context): void {
-    const done = this.#arrival('running', context);
-    const left = this.#left;
-    context.effect(() => (left ? resumeLeft(left, done) : prepared(this.#incoming).resume(done)));
+    const done = this.#arrivalCompletion('running', context);
+    const recoveredGuest = this.#recoveredGuest;
+    context.effect(() =>
+      recoveredGuest
+        ? resumeRecoveredGuest(recoveredGuest, done)
+        : requirePrepared(this.#incoming).resume(done),
+    );
   }
 
   /**
    * After the migration is committed, takes over the VM and leaves it paused. A VM that does not
    * support this is resumed.
    */
-  #arriveHeld(context: Context): void {
-    const arrived = this.#left ?? prepared(this.#incoming);
+  #arrivePaused(context: Context): void {
+    const arrived = this.#recoveredGuest ?? requirePrepared(this.#incoming);
     if (arrived.arrivePaused === undefined) return this.#resume(context);
-    const done = this.#arrival('paused', context);
+    const done = this.#arrivalCompletion('paused', context);
     context.effect(() => arrived.arrivePaused?.(done));
   }
 
-  #arrival(state: GuestState, context: Context): Completion<Guest> {
+  #arrivalCompletion(state: GuestState, context: Context): Completion<Guest> {
     const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome, state }));
-    return onceWritable((text) => this.#options.log('warning', text), done);
+    return deferUntilWritable((text) => this.#options.log('warning', text), done);
   }
 
   #digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -392,7 +406,7 @@ function toInput(input: DestinationInput): DestinationMessage {
   return { type: 'input', input };
 }
 
-function prepared(incoming: IncomingGuest | null): IncomingGuest {
+function requirePrepared(incoming: IncomingGuest | null): IncomingGuest {
   assert(incoming !== null, 'the incoming guest was prepared');
   return incoming;
 }

@@ -2,15 +2,15 @@
 
 import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
-import type { LadderHelp } from '../../protocols/migration/ladder.ts';
+import type { ConvergenceMeasure } from '../../protocols/migration/ladder.ts';
 import type { SourceInput } from '../../protocols/migration/source.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
-import { linkDown } from '../link/errors.ts';
+import { linkDownError } from '../link/errors.ts';
 import { checkSource } from './handover.ts';
-import { decodeFence } from './records.ts';
-import { fixedProfile, postcopyInterrupted, sourceGone } from './session-errors.ts';
+import { decodeFreezeRecord } from './records.ts';
+import { fixedProfileError, postcopyInterruptedError, sourceGoneError } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 
 /** With `isRepeat`, this is the check for the cutover of a held migration. */
@@ -19,9 +19,9 @@ export function preflight(
   isRepeat: boolean,
   done: Completion<void>,
 ): void {
-  const { guest, terms } = options;
-  const { verify, disks = [], launchJson, allowPostcopy } = terms;
-  if (guest === null) return done(failed(sourceGone(terms.guestName)));
+  const { guest, terms: parameters } = options;
+  const { verify, disks = [], launchJson, allowPostcopy } = parameters;
+  if (guest === null) return done(failed(sourceGoneError(parameters.guestName)));
   const check = (): void =>
     checkSource(guest, { verify, disks, launchJson, allowPostcopy, isRepeat }, done);
   if (isRepeat) check();
@@ -34,25 +34,30 @@ export function preflight(
  * while this migration may still commit.
  */
 function forgetEarlierSwitchovers(
-  { storage, terms }: SourceSessionOptions,
+  { storage, terms: parameters }: SourceSessionOptions,
   done: Completion<unknown>,
 ): void {
   function* steps(): Steps<void> {
     const records = yield* call<readonly StoredRecord[]>((next) => storage.list('fence/', next));
-    const earlier = records.filter((record) => decodeFence(record).guestName === terms.guestName);
-    yield* callEach(earlier, ({ key }, next) => storage.remove(key, next));
+    const earlierRecords = records.filter(
+      (record) => decodeFreezeRecord(record).guestName === parameters.guestName,
+    );
+    yield* callEach(earlierRecords, ({ key }, next) => storage.remove(key, next));
   }
   runPlainSteps(steps(), done);
 }
 
 /** The previous agent may have resumed the VM, and then failed to delete the switchover's record. */
-export function lookForRun(
+export function checkIfRunning(
   { guest }: SourceSessionOptions,
   context: Pick<ActorContext<{ type: 'input'; input: SourceInput }>, 'effect' | 'listener'>,
 ): void {
-  const found = context.listener<null>(() => ({ type: 'input', input: { type: 'foundRunning' } }));
+  const onFoundRunning = context.listener<null>(() => ({
+    type: 'input',
+    input: { type: 'foundRunning' },
+  }));
   context.effect(() =>
-    guest?.state((state) => state.ok && state.value === 'running' && found(null)),
+    guest?.state((state) => state.ok && state.value === 'running' && onFoundRunning(null)),
   );
 }
 
@@ -62,36 +67,45 @@ export function recheck(incoming: IncomingGuest, done: Completion<void>): void {
 }
 
 /** Takes a measure to make pre-copy converge. */
-export function help(
-  measure: LadderHelp,
-  { outgoing, link, terms, asked, to }: SourceSessionOptions & { outgoing: OutgoingMigration },
+export function applyConvergenceMeasure(
+  measure: ConvergenceMeasure,
+  {
+    outgoing,
+    link,
+    terms: parameters,
+    asked,
+    to,
+  }: SourceSessionOptions & { outgoing: OutgoingMigration },
   done: Completion<void>,
   context: Pick<ActorContext<unknown>, 'effect'>,
 ): void {
   if (measure.type === 'throttle')
     return context.effect(() => outgoing.throttle(measure.percent, done));
-  if (asked?.profile === 'v1') return context.effect(() => done(failed(fixedProfile())));
+  if (asked?.profile === 'v1') return context.effect(() => done(failed(fixedProfileError())));
   const press = {
     type: 'press',
-    migrationId: terms.migrationId,
+    migrationId: parameters.migrationId,
     what: measure.type,
     done,
   } as const;
-  if (link?.link.tell(press) !== 'accepted') context.effect(() => done(failed(linkDown(to))));
+  if (link?.link.tell(press) !== 'accepted') context.effect(() => done(failed(linkDownError(to))));
 }
 
 /** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
-export function checkingVolumes(
-  { volumes, to, terms }: SourceSessionOptions,
+export function withVolumeCheck(
+  { volumes, to, terms: parameters }: SourceSessionOptions,
   done: Completion<void>,
 ): Completion<void> {
   return (frozen) =>
-    frozen.ok && volumes ? volumes.checkFrozen(to, terms.launchJson, done) : done(frozen);
+    frozen.ok && volumes ? volumes.checkFrozen(to, parameters.launchJson, done) : done(frozen);
 }
 
-export function unfence({ guest, terms }: SourceSessionOptions, done: Completion<void>): void {
+export function unfreeze(
+  { guest, terms: parameters }: SourceSessionOptions,
+  done: Completion<void>,
+): void {
   if (guest !== null) return guest.unfence(done);
-  done(failed(sourceGone(terms.guestName)));
+  done(failed(sourceGoneError(parameters.guestName)));
 }
 
 /**
@@ -146,16 +160,16 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
  * can report an error (such as a full disk) after the VM has started, so this fails only if the VM
  * really is not running.
  */
-export function resumeLeft(guest: Guest, done: Completion<Guest>): void {
+export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): void {
   const unlessRunning = (otherwise: () => void): void =>
     guest.state((state) => {
       if (state.ok && state.value === 'running') return done(succeeded(guest));
       otherwise();
     });
   unlessRunning(() =>
-    guest.unfence((woken) => {
-      if (woken.ok) return done(succeeded(guest));
-      unlessRunning(() => done(woken));
+    guest.unfence((unfrozen) => {
+      if (unfrozen.ok) return done(succeeded(guest));
+      unlessRunning(() => done(unfrozen));
     }),
   );
 }
@@ -166,15 +180,15 @@ export function resumeLeft(guest: Guest, done: Completion<Guest>): void {
  */
 export function runPostcopy(
   outgoing: OutgoingMigration | null,
-  { guest, terms, from }: SourceSessionOptions,
+  { guest, terms: parameters, from }: SourceSessionOptions,
   done: Completion<void>,
 ): void {
   if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);
-  if (guest?.hasLeft === undefined) return done(failed(sourceGone(terms.guestName)));
+  if (guest?.hasLeft === undefined) return done(failed(sourceGoneError(parameters.guestName)));
   // The destination may have all of the VM, and lack only its disks.
   guest.handover?.unlock();
-  guest.hasLeft((left) => {
-    if (!left.ok) return done(left);
-    done(left.value ? succeeded(undefined) : failed(postcopyInterrupted(from)));
+  guest.hasLeft((hasLeftOutcome) => {
+    if (!hasLeftOutcome.ok) return done(hasLeftOutcome);
+    done(hasLeftOutcome.value ? succeeded(undefined) : failed(postcopyInterruptedError(from)));
   });
 }

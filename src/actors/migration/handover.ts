@@ -1,6 +1,6 @@
 /** A migration's calls to the VM's `StorageHandover`, which kinds of VM without disks lack. */
 
-import type { HandoverTerms } from '../../ports/handover.ts';
+import type { HandoverParameters } from '../../ports/handover.ts';
 import type {
   Guest,
   OutgoingMigration,
@@ -18,12 +18,12 @@ export function checkSource(guest: Guest, options: PreflightOptions, done: Compl
 
 export function openSource(
   guest: Guest,
-  terms: HandoverTerms,
+  parameters: HandoverParameters,
   options: OutgoingOptions,
   done: Completion<OutgoingMigration>,
 ): void {
   if (guest.handover === undefined) return guest.openOutgoing(options, done);
-  guest.handover.prepare(terms, (prepared) =>
+  guest.handover.prepare(parameters, (prepared) =>
     prepared.ok ? guest.openOutgoing(options, done) : done(prepared),
   );
 }
@@ -32,7 +32,7 @@ export function openSource(
  * Delays the news that a VM has arrived until it can write, because that news ends the downtime and
  * the source's process. The VM runs either way, so a failure is only a warning.
  */
-export function onceWritable(
+export function deferUntilWritable(
   warn: (text: string) => void,
   done: Completion<Guest>,
 ): Completion<Guest> {

@@ -6,7 +6,7 @@ import type { DestinationPhase, DestinationResult } from '../../protocols/migrat
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
-export type Transferred = TransferProgress & StorageReads;
+export type TransferCounters = TransferProgress & StorageReads;
 
 export const NO_TRANSFER: TransferProgress = {
   zeroPages: 0,
@@ -22,7 +22,7 @@ export const NO_TRANSFER: TransferProgress = {
 };
 
 /** Adds the counters of earlier attempts to those of the current one. */
-export function added(now: Transferred, before: Transferred): Transferred {
+export function addCounters(now: TransferCounters, before: TransferCounters): TransferCounters {
   return {
     ...now,
     zeroPages: now.zeroPages + before.zeroPages,
@@ -70,7 +70,7 @@ export class CodecGain {
   #memoryBytes = 0;
   #wireBytes = 0;
 
-  sample(transfer: Transferred): number {
+  sample(transfer: TransferCounters): number {
     const { duplicatePages, deltaPages, compressedPages, rawPages, wireBytes } = transfer;
     const pages = duplicatePages + deltaPages + compressedPages + rawPages;
     const memoryBytes = pages * PAGE_BYTES - (transfer.referencedBytes ?? 0);
@@ -113,15 +113,17 @@ const SOURCE_PHASES: Readonly<Record<SourcePhase, MigrationPhase>> = {
  * `ERR_DWCP_CANCELLED` is shown as cancelled.
  */
 export function publicPhase(phase: SourcePhase, failure: DwcpError | null): MigrationPhase {
-  const told = SOURCE_PHASES[phase];
-  return told === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : told;
+  const shownPhase = SOURCE_PHASES[phase];
+  return shownPhase === 'failed' && failure?.code === 'ERR_DWCP_CANCELLED'
+    ? 'cancelled'
+    : shownPhase;
 }
 
 /** The steps of a switchover that usually take a few milliseconds of the downtime. */
 const BRIEF_PHASES: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencePersisting']);
 
 /** False if a step of the source can wait for the next periodic status, as a brief one can. */
-export function isShownAtOnce(before: SourcePhase, after: SourcePhase): boolean {
+export function needsImmediateStatus(before: SourcePhase, after: SourcePhase): boolean {
   if (SOURCE_PHASES[before] !== SOURCE_PHASES[after]) return true;
   return before !== after && !BRIEF_PHASES.has(after);
 }

@@ -6,16 +6,16 @@ import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import type {
   ArrivalRecord,
-  FenceRecord,
+  FreezeRecord,
   GuestRecord,
   IncomingRecord,
+  MigrationParameters,
   MigrationRecord,
-  MigrationTerms,
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { acceptMigrateOptions } from '../options/accept.ts';
-import { decodeTerms, encodeTerms } from './wire.ts';
+import { decodeParameters, encodeParameters } from './wire.ts';
 
 /** A queued migration. */
 export interface WaitingRecord {
@@ -30,18 +30,22 @@ export interface WaitingRecord {
 }
 
 export function encodeRecordValue(record: MigrationRecord): Uint8Array {
-  return new TextEncoder().encode(JSON.stringify(plain(record)));
+  return new TextEncoder().encode(JSON.stringify(toStoredValue(record)));
 }
 
-function plain(record: MigrationRecord): object {
+function toStoredValue(record: MigrationRecord): object {
   if (record.kind !== 'incoming' && record.kind !== 'outgoing') return record.value;
-  return { ...record.value, terms: encodeTerms(record.value.terms) };
+  return { ...record.value, terms: encodeParameters(record.value.terms) };
 }
 
 export function decodeIncoming(record: StoredRecord): IncomingRecord {
   const fields = parse(record);
   const from = text(record, fields, 'from');
-  return { from, terms: terms(record, fields), reference: reference(record, fields) };
+  return {
+    from,
+    terms: decodeStoredParameters(record, fields),
+    reference: reference(record, fields),
+  };
 }
 
 export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
@@ -49,17 +53,22 @@ export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
   const to = text(record, fields, 'to');
   const options = fields['asked'] as MigrateOptions | undefined;
   const asked = options && { asked: acceptMigrateOptions(options) };
-  return { to, terms: terms(record, fields), reference: reference(record, fields), ...asked };
+  return {
+    to,
+    terms: decodeStoredParameters(record, fields),
+    reference: reference(record, fields),
+    ...asked,
+  };
 }
 
 /** Decodes a record's migration parameters, and validates them as if a peer had sent them. */
-function terms(record: StoredRecord, fields: Fields): MigrationTerms {
+function decodeStoredParameters(record: StoredRecord, fields: Fields): MigrationParameters {
   const value = fields['terms'];
-  if (typeof value !== 'object' || value === null) throw damaged(record, 'terms');
-  return decodeTerms(text(record, value as Fields, 'migrationId'), value);
+  if (typeof value !== 'object' || value === null) throw corruptRecordError(record, 'terms');
+  return decodeParameters(text(record, value as Fields, 'migrationId'), value);
 }
 
-export function decodeFence(record: StoredRecord): FenceRecord {
+export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
   const fields = parse(record);
   return {
     migrationId: text(record, fields, 'migrationId'),
@@ -122,15 +131,15 @@ function parse(record: StoredRecord): Fields {
     // Invalid JSON is reported by the `throw` below. The file's checksum was valid, so another
     // program must have written this record.
   }
-  throw damaged(record, 'JSON');
+  throw corruptRecordError(record, 'JSON');
 }
 
 function reference(record: StoredRecord, fields: Fields): GuestReference {
   const value = fields['reference'];
-  if (typeof value !== 'object' || value === null) throw damaged(record, 'reference');
+  if (typeof value !== 'object' || value === null) throw corruptRecordError(record, 'reference');
   const inner = value as Fields;
   const kind = GUEST_KINDS.find((each) => each === inner['kind']);
-  if (kind === undefined) throw damaged(record, 'kind');
+  if (kind === undefined) throw corruptRecordError(record, 'kind');
   return {
     // Keep unknown fields, because some kinds of VM store extra data to find their process again.
     ...inner,
@@ -144,17 +153,17 @@ function reference(record: StoredRecord, fields: Fields): GuestReference {
 
 function text(record: StoredRecord, fields: Fields, name: string): string {
   const value = fields[name];
-  if (typeof value !== 'string') throw damaged(record, name);
+  if (typeof value !== 'string') throw corruptRecordError(record, name);
   return value;
 }
 
 function count(record: StoredRecord, fields: Fields, name: string): number {
   const value = fields[name];
-  if (!Number.isSafeInteger(value) || Number(value) < 0) throw damaged(record, name);
+  if (!Number.isSafeInteger(value) || Number(value) < 0) throw corruptRecordError(record, name);
   return Number(value);
 }
 
-function damaged(record: StoredRecord, name: string): DwcpError {
+function corruptRecordError(record: StoredRecord, name: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
     `cannot load a saved migration from the data directory: the entry "${record.key}" has a bad ${name}`,

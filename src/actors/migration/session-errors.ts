@@ -1,7 +1,7 @@
 /** Errors that the actors which run a migration raise themselves, outside its state machines. */
 import { DwcpError } from '../../util/errors.ts';
 
-export function notReattachable(): DwcpError {
+export function notReattachableError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'the destination cannot continue the interrupted migration of this VM',
@@ -11,7 +11,7 @@ export function notReattachable(): DwcpError {
   );
 }
 
-export function returnPathStalled(): DwcpError {
+export function returnPathStalledError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     'the migration failed: the source host stopped acknowledging the replies that the destination QEMU sends to it, and too many have piled up',
@@ -19,7 +19,7 @@ export function returnPathStalled(): DwcpError {
   );
 }
 
-export function replacementLost(): DwcpError {
+export function replacementLostError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     'the migration cannot continue: the destination agent was overloaded and missed that a new QEMU process had started',
@@ -27,12 +27,12 @@ export function replacementLost(): DwcpError {
   );
 }
 
-export function returnPathGap(vm: string, to: string): DwcpError {
+export function returnPathGapError(vm: string, to: string): DwcpError {
   const what = `the migration of "${vm}" failed: some replies of the destination QEMU on ${to} were lost on their way to the source host`;
   return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Start the migration again.' });
 }
 
-export function sourceGone(vm: string): DwcpError {
+export function sourceGoneError(vm: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
     `the process of "${vm}" is gone: the VM exited or was killed on the source host during its migration`,
@@ -42,7 +42,7 @@ export function sourceGone(vm: string): DwcpError {
   );
 }
 
-export function postcopyInterrupted(from: string): DwcpError {
+export function postcopyInterruptedError(from: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CLOSED',
     `the dwcp agent on the source host ${from} restarted in the middle of post-copy, before all memory of the VM had reached the destination`,
@@ -50,7 +50,7 @@ export function postcopyInterrupted(from: string): DwcpError {
   );
 }
 
-export function fixedProfile(): DwcpError {
+export function fixedProfileError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'profile v1 cannot add streams (parallel connections) or change the compression to speed up a migration: --profile v1 always uses one stream and zstd level 3',

@@ -21,14 +21,14 @@ import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import { encodeRecordValue } from './records.ts';
-import { addRemarks, decodeMessage, encodeMessage } from './wire.ts';
+import { addWarnings, decodeMessage, encodeMessage } from './wire.ts';
 
 /**
  * Messages from the node to the actor that runs one migration. None is lost, because the mailbox
  * holds far more than can be in flight.
  */
 export type SessionCommand =
-  | { readonly type: 'news'; readonly news: LinkNews }
+  | { readonly type: 'news'; readonly event: SessionLinkEvent }
   | {
       readonly type: 'cancel';
       readonly reason?: DwcpError | undefined;
@@ -45,7 +45,7 @@ export type SessionCommand =
   /** An operator forcibly made this host the VM's owner, with `dwcp vm claim`. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean };
 
-export type LinkNews =
+export type SessionLinkEvent =
   | { readonly type: 'linkUp'; readonly link: SessionLink; readonly peerRestarted: boolean }
   | { readonly type: 'linkDown'; readonly error: DwcpError; readonly isRefusal: boolean }
   | { readonly type: 'envelope'; readonly envelope: dwcp.IEnvelope };
@@ -61,7 +61,7 @@ export type SessionStatus = Omit<MigrationStatus, 'maxBandwidth' | 'isWaiting'>;
 export type SessionLog = (what: string, reason: string) => void;
 
 /** What the actor that runs one migration depends on, besides the VM itself. */
-export interface SessionParts {
+export interface SessionDependencies {
   readonly storage: Storage;
   readonly ownership: Ownership;
   readonly volumes?: HostVolumes | undefined;
@@ -69,29 +69,29 @@ export interface SessionParts {
    * Proposes the command to the replicated log, and retries until it is applied, even after the
    * session has ended.
    */
-  readonly insist: (command: OwnershipCommand) => void;
+  readonly proposeUntilApplied: (command: OwnershipCommand) => void;
   readonly log: SessionLog;
 }
 
 export class MigrationShell<M> {
   readonly migrationId: string;
-  readonly #parts: SessionParts;
+  readonly #dependencies: SessionDependencies;
   readonly #durable = new Set<string>();
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose remarks go along with the replies. */
   incoming: Pick<IncomingGuest, 'remarks'> | null = null;
 
-  constructor(migrationId: string, link: SessionLink | null, parts: SessionParts) {
+  constructor(migrationId: string, link: SessionLink | null, dependencies: SessionDependencies) {
     this.migrationId = migrationId;
     this.link = link;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   /**
    * Translates a link event into an input of the state machine. Null when the event does not
    * concern it.
    */
-  translate(command: LinkNews): CommonInput | null {
+  translate(command: SessionLinkEvent): CommonInput | null {
     switch (command.type) {
       case 'linkUp':
         this.link = command.link;
@@ -105,7 +105,7 @@ export class MigrationShell<M> {
           return { type: 'message', message: { type: 'migrationFailed', error: decoded.error } };
         }
         const { resumed } = command.envelope;
-        const { runAttestations } = this.#parts.ownership;
+        const { runAttestations } = this.#dependencies.ownership;
         if (resumed && runAttestations?.accept(this.migrationId, resumed.word ?? null) === false)
           return null;
         return decoded.value === null ? null : { type: 'message', message: decoded.value };
@@ -113,7 +113,7 @@ export class MigrationShell<M> {
     }
   }
 
-  noteStored(input: CommonInput): void {
+  markDurable(input: CommonInput): void {
     if (input.type === 'stored' && input.outcome.ok) this.#durable.add(input.token);
   }
 
@@ -128,13 +128,13 @@ export class MigrationShell<M> {
         const done = context.completion<void>((outcome) =>
           toMessage({ type: 'stored', token: effect.token, outcome }),
         );
-        return context.effect(() => this.#parts.storage.put(effect.key, value, done));
+        return context.effect(() => this.#dependencies.storage.put(effect.key, value, done));
       }
       case 'forget': {
         const done = context.completion<void>((outcome) =>
           toMessage({ type: 'stored', token: effect.token, outcome }),
         );
-        return context.effect(() => this.#parts.storage.remove(effect.key, done));
+        return context.effect(() => this.#dependencies.storage.remove(effect.key, done));
       }
       case 'send': {
         const isDurable = effect.after === null || this.#durable.has(effect.after);
@@ -143,13 +143,13 @@ export class MigrationShell<M> {
           `"${effect.message.type}" must not overtake the record "${effect.after}"`,
         );
         if (effect.message.type === 'fenced') {
-          context.effect(() => this.#parts.ownership.fenced?.(this.migrationId));
+          context.effect(() => this.#dependencies.ownership.recordFreeze?.(this.migrationId));
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
-        addRemarks(envelope, this.incoming?.remarks ?? null);
+        addWarnings(envelope, this.incoming?.remarks ?? null);
         if (envelope.resumed)
           envelope.resumed.word =
-            this.#parts.ownership.runAttestations?.sign(this.migrationId) ?? null;
+            this.#dependencies.ownership.runAttestations?.sign(this.migrationId) ?? null;
         return context.effect(() => this.sendEnvelope(envelope));
       }
       case 'propose': {
@@ -157,10 +157,10 @@ export class MigrationShell<M> {
         const done = context.completion<OwnershipAnswer>((outcome) =>
           toMessage({ type: 'proposed', token, outcome }),
         );
-        return context.effect(() => this.#parts.ownership.propose(command, timeoutMs, done));
+        return context.effect(() => this.#dependencies.ownership.propose(command, timeoutMs, done));
       }
       case 'insist':
-        return context.effect(() => this.#parts.insist(effect.command));
+        return context.effect(() => this.#dependencies.proposeUntilApplied(effect.command));
       case 'setTimer':
         return context.setTimer(
           effect.id,
@@ -170,7 +170,7 @@ export class MigrationShell<M> {
       case 'cancelTimer':
         return context.cancelTimer(effect.id);
       case 'decided':
-        return context.effect(() => this.#parts.log(effect.what, effect.reason));
+        return context.effect(() => this.#dependencies.log(effect.what, effect.reason));
       default:
         return unreachable(effect);
     }
@@ -185,7 +185,7 @@ export class MigrationShell<M> {
   }
 }
 
-export function nothingToClaim(guestName: string): DwcpError {
+export function nothingToClaimError(guestName: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `cannot take the VM over from another host: this host already owns "${guestName}"`,
@@ -195,13 +195,13 @@ export function nothingToClaim(guestName: string): DwcpError {
   );
 }
 
-export function migrationEnded(migrationId: string): DwcpError {
+export function migrationEndedError(migrationId: string): DwcpError {
   return new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', `migration ${migrationId} has ended`, {
     hint: 'See its outcome with: dwcp migrations',
   });
 }
 
-export function tooLate(migrationId: string): DwcpError {
+export function tooLateToCancelError(migrationId: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `migration ${migrationId} is past the point of no return and cannot be cancelled`,

@@ -2,13 +2,13 @@
 
 import type { MigrationReceipt } from '../../api.ts';
 import type { Guest, GuestDescription, OutgoingOptions } from '../../ports/hypervisor.ts';
-import type { SourceMove } from '../../protocols/migration/source/types.ts';
+import type { SourceMigrationSpec } from '../../protocols/migration/source/types.ts';
 import type { SourceResult } from '../../protocols/migration/source.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import type { Completion } from '../../util/errors.ts';
-import type { SessionLink, SessionParts, SessionStatus } from './shell.ts';
+import type { SessionDependencies, SessionLink, SessionStatus } from './shell.ts';
 
-export interface SourceSpec extends SourceMove {
+export interface SourceSpec extends SourceMigrationSpec {
   /**
    * The VM to migrate. Null if the migration is recovered after an agent restart and the VM's
    * process is gone; the session then only determines the outcome and removes its stored record.
@@ -18,7 +18,7 @@ export interface SourceSpec extends SourceMove {
   readonly mayWait?: boolean;
 }
 
-export interface SourceSessionOptions extends SourceSpec, SessionParts {
+export interface SourceSessionOptions extends SourceSpec, SessionDependencies {
   readonly from: string;
   readonly link: SessionLink | null;
   /** The link's current bandwidth limit in bytes per second; 0 is unlimited. */
@@ -44,10 +44,10 @@ export interface SourceSessionResult {
 /** The hypervisor's options that follow from the request and from this attempt's `terms`. */
 export function outgoingSettings(
   options: SourceSessionOptions,
-  terms: MigrationTerms,
+  parameters: MigrationParameters,
 ): Omit<OutgoingOptions, 'link' | 'endpoint' | 'digestKey' | 'onWritten' | 'onFailure'> {
   const { asked, maxBandwidth } = options;
-  const { transferId, epoch, migrationId, maxDowntimeMs, memoryBytes, disks = [] } = terms;
+  const { transferId, epoch, migrationId, maxDowntimeMs, memoryBytes, disks = [] } = parameters;
   return {
     transferId,
     epoch,
@@ -57,9 +57,9 @@ export function outgoingSettings(
     memoryBytes,
     disks,
     mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,
-    mayPostcopy: terms.allowPostcopy,
-    verifies: terms.verify !== 'off',
+    mayPostcopy: parameters.allowPostcopy,
+    verifies: parameters.verify !== 'off',
     profile: asked?.profile ?? 'v3',
-    launch: JSON.parse(terms.launchJson) as GuestDescription['launch'],
+    launch: JSON.parse(parameters.launchJson) as GuestDescription['launch'],
   };
 }

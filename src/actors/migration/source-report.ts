@@ -7,26 +7,26 @@ import type { BulkLink } from '../../ports/transport.ts';
 import { timeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { RoundRates } from '../../protocols/migration/source/types.ts';
 import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
-import type { MigrationTerms } from '../../protocols/migration/types.ts';
+import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
 import { faultOf } from '../view/view.ts';
-import { comparisonOf, differenceIn } from './comparison.ts';
-import { HeardRemarks } from './heard-remarks.ts';
+import { comparisonOf, mismatchErrorOf } from './comparison.ts';
+import { bytesOf } from './parameters.ts';
 import {
-  added,
+  addCounters,
   CodecGain,
   finalPhase,
   GoodputMeter,
   NO_TRANSFER,
   publicPhase,
-  type Transferred,
+  type TransferCounters,
 } from './progress.ts';
+import { ReceivedWarnings } from './received-warnings.ts';
 import type { SessionStatus } from './shell.ts';
 import type { SourceSessionOptions, SourceSessionResult } from './source-options.ts';
-import { bytesOf } from './terms.ts';
 
 /** The phases in which the VM runs again on one of the hosts, so that the downtime is over. */
-const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
+const RESUMED_PHASES: ReadonlySet<SourcePhase> = new Set([
   'postcopy',
   'unfencing',
   'verifying',
@@ -36,16 +36,16 @@ const RUNS_AGAIN: ReadonlySet<SourcePhase> = new Set([
 ]);
 
 export class SourceReport {
-  readonly remarks: HeardRemarks;
+  readonly receivedWarnings: ReceivedWarnings;
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
   readonly #goodput = new GoodputMeter();
   readonly #gain = new CodecGain();
   readonly #startedAtUs: number;
   #outgoing: OutgoingMigration | null = null;
-  #transfer: Transferred = NO_TRANSFER;
+  #transfer: TransferCounters = NO_TRANSFER;
   /** The totals of earlier attempts, which ended when the destination's agent died. */
-  #spent: Transferred = NO_TRANSFER;
+  #earlierAttemptTotals: TransferCounters = NO_TRANSFER;
   #goodputBytesPerSec = 0;
   #referencedBefore = 0;
   #stoppedMs = 0;
@@ -55,11 +55,11 @@ export class SourceReport {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;
-    this.remarks = new HeardRemarks(options.terms.launchJson, options.to);
+    this.receivedWarnings = new ReceivedWarnings(options.terms.launchJson, options.to);
   }
 
-  opened(outgoing: OutgoingMigration): void {
-    this.#spent = this.#transfer;
+  onOpened(outgoing: OutgoingMigration): void {
+    this.#earlierAttemptTotals = this.#transfer;
     this.#outgoing = outgoing;
   }
 
@@ -67,9 +67,9 @@ export class SourceReport {
    * Called after each step of the state machine. Records the downtime at the first step after which
    * the VM runs again, on either host.
    */
-  stepped(nowUs: number): void {
+  afterStep(nowUs: number): void {
     const { stoppedAtUs, phase } = this.#machine;
-    if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RUNS_AGAIN.has(phase)) return;
+    if (stoppedAtUs === null || this.#stoppedMs !== 0 || !RESUMED_PHASES.has(phase)) return;
     this.#stoppedMs = (nowUs - stoppedAtUs) / 1000;
     const requestedUs = this.#machine.hold?.requestedUs ?? null;
     if (requestedUs !== null) this.#cutoverMs = (nowUs - requestedUs) / 1000;
@@ -95,10 +95,10 @@ export class SourceReport {
     bulk: BulkLink | undefined,
     nowUs: number,
   ): MigrationReceipt {
-    const { terms, from, to } = this.#options;
+    const { terms: parameters, from, to } = this.#options;
     return {
-      migrationId: terms.migrationId,
-      guest: terms.guestName,
+      migrationId: parameters.migrationId,
+      guest: parameters.guestName,
       from,
       to,
       rounds: this.#machine.round,
@@ -120,50 +120,53 @@ export class SourceReport {
       restarts: this.#machine.restarts,
       heldPages: this.#machine.receivedEqualPages,
       ...transportOf(bulk?.counters()),
-      disks: movedDisks(terms, verification, this.#transfer),
+      disks: summarizeCopiedDisks(parameters, verification, this.#transfer),
       memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
       memoryReason: this.#outgoing?.memory?.reason ?? null,
-      warnings: [...this.remarks.warnings, ...(this.#options.guest?.handover?.warnings ?? [])],
-      notes: this.remarks.notes,
-      ...comparisonOf(terms, verification, this.#machine.isPostcopy),
+      warnings: [
+        ...this.receivedWarnings.warnings,
+        ...(this.#options.guest?.handover?.warnings ?? []),
+      ],
+      notes: this.receivedWarnings.notes,
+      ...comparisonOf(parameters, verification, this.#machine.isPostcopy),
     };
   }
 
   sample(nowUs: number): void {
     const { phase } = this.#machine;
-    if (this.#outgoing === null || (RUNS_AGAIN.has(phase) && phase !== 'postcopy')) return;
-    this.#transfer = added(this.#outgoing.progress(), this.#spent);
+    if (this.#outgoing === null || (RESUMED_PHASES.has(phase) && phase !== 'postcopy')) return;
+    this.#transfer = addCounters(this.#outgoing.progress(), this.#earlierAttemptTotals);
     this.#goodputBytesPerSec = this.#goodput.sample(this.#transfer.ackedBytes, nowUs);
   }
 
   status(finish: SourceSessionResult | null, nowUs: number): SessionStatus {
-    const { terms, from, to } = this.#options;
+    const { terms: parameters, from, to } = this.#options;
     const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transfer;
     const result = finish?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
     const error = isFailure ? result.error : this.#machine.failure;
-    const difference = finish?.receipt ? differenceIn(finish.receipt) : null;
+    const difference = finish?.receipt ? mismatchErrorOf(finish.receipt) : null;
     const rate = this.#goodputBytesPerSec;
     return {
       ...transfer,
-      migrationId: terms.migrationId,
-      guest: terms.guestName,
+      migrationId: parameters.migrationId,
+      guest: parameters.guestName,
       from,
       to,
       side: 'source',
       phase: finish === null ? publicPhase(this.#machine.phase, error) : finalPhase(finish.result),
       round: this.#machine.round,
-      totalBytes: bytesOf(terms),
+      totalBytes: bytesOf(parameters),
       goodputBytesPerSec: rate,
       etaMs: timeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
-      reason: this.#machine.interruption(nowUs) ?? this.#reason(),
-      hold: finish === null ? this.#hold() : null,
+      reason: this.#machine.describeInterruption(nowUs) ?? this.#reason(),
+      hold: finish === null ? this.#holdStatus() : null,
       error: faultOf(difference ?? error),
       receipt: finish?.receipt ?? null,
     };
   }
 
-  #hold(): HoldStatus | null {
+  #holdStatus(): HoldStatus | null {
     const { phase, hold, predictedDowntimeMs: downtimeMs } = this.#machine;
     if (hold === null || phase === 'aborting') return null;
     const { cutoverAt = null } = this.#options.terms;
@@ -183,8 +186,8 @@ export class SourceReport {
   }
 }
 
-function movedDisks(
-  { disks = [] }: MigrationTerms,
+function summarizeCopiedDisks(
+  { disks = [] }: MigrationParameters,
   verification: Verification | null,
   transfer: TransferProgress,
 ): readonly MovedDisk[] {

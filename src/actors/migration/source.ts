@@ -7,7 +7,7 @@ import type { dwcp } from '#wire';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import { attemptIn, termsOfAttempt } from '../../protocols/migration/page-space.ts';
+import { attemptNumberOf, parametersForAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnReader } from '../../protocols/migration/return-log.ts';
 import type { PlainOperation } from '../../protocols/migration/source/types.ts';
 import {
@@ -26,24 +26,29 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import { linkDown } from '../link/errors.ts';
+import { linkDownError } from '../link/errors.ts';
 import {
-  checkingVolumes,
+  applyConvergenceMeasure,
+  checkIfRunning,
   compareReceived,
   destroySource,
-  help,
-  lookForRun,
   preflight,
   runPostcopy,
   stopForPostcopy,
-  unfence,
+  unfreeze,
+  withVolumeCheck,
 } from './guest-operations.ts';
 import { openSource } from './handover.ts';
 import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
-import { OpenEnd } from './open-end.ts';
-import { isShownAtOnce } from './progress.ts';
-import { returnPathGap } from './session-errors.ts';
-import { type LinkNews, MigrationShell, type SessionCommand, tooLate } from './shell.ts';
+import { OpenMigrationSide } from './open-side.ts';
+import { needsImmediateStatus } from './progress.ts';
+import { returnPathGapError } from './session-errors.ts';
+import {
+  MigrationShell,
+  type SessionCommand,
+  type SessionLinkEvent,
+  tooLateToCancelError,
+} from './shell.ts';
 import { outgoingSettings, type SourceSessionOptions } from './source-options.ts';
 import { SourceReport } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
@@ -68,8 +73,8 @@ export class SourceSession {
    * Reassembles the bytes that the destination QEMU sends back (QEMU's return path). Null while no
    * outgoing migration is open; bytes that arrive then belong to the previous attempt.
    */
-  #returns: ReturnReader | null = null;
-  readonly #end = new OpenEnd();
+  #returnReader: ReturnReader | null = null;
+  readonly #end = new OpenMigrationSide();
   readonly #report: SourceReport;
   readonly #cutovers = new PendingCutovers();
   #outgoing: OutgoingMigration | null = null;
@@ -79,15 +84,15 @@ export class SourceSession {
   #isPeerFull = false;
 
   constructor(options: SourceSessionOptions, context: Context) {
-    const { terms, from, link, isRestored, isResumed } = options;
+    const { terms: parameters, from, link, isRestored, isResumed } = options;
     this.#options = options;
-    this.#shell = new MigrationShell(terms.migrationId, link, options);
-    const history = options.ownership.history(terms.guestName);
+    this.#shell = new MigrationShell(parameters.migrationId, link, options);
+    const history = options.ownership.history(parameters.guestName);
     this.#history = history;
     const facts = { linkIsUp: link !== null, history, isGone: options.guest === null };
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReport(options, this.#machine, context.nowUs());
-    if (isRestored) lookForRun(options, context);
+    if (isRestored) checkIfRunning(options, context);
     if (isRestored || isResumed || options.guest === null) this.#step({ type: 'start' }, context);
     else this.#preflight(context);
     context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
@@ -115,11 +120,11 @@ export class SourceSession {
         this.#publish(context);
         return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
       case 'news':
-        return this.#news(message.news, context);
+        return this.#onLinkEvent(message.event, context);
       case 'checked':
-        return this.#checked(message.outcome, context);
+        return this.#onPreflightDone(message.outcome, context);
       case 'outgoing':
-        return this.#opened(message.outcome, context);
+        return this.#onOpened(message.outcome, context);
       case 'measured': {
         const rates = this.#report.afterRound(context.nowUs());
         return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
@@ -155,7 +160,7 @@ export class SourceSession {
     context.effect(() => preflight(this.#options, false, done));
   }
 
-  #checked(outcome: Outcome<void>, context: Context): void {
+  #onPreflightDone(outcome: Outcome<void>, context: Context): void {
     // The migration was cancelled during the preflight check and is already ending.
     if (this.#machine.phase !== 'idle') return;
     if (outcome.ok) return this.#step({ type: 'start' }, context);
@@ -164,19 +169,23 @@ export class SourceSession {
 
   #cancel({ reason, done }: SessionCommand & { type: 'cancel' }, context: Context): void {
     if (this.#machine.isPastNoReturn) {
-      return context.effect(() => done(failed(tooLate(this.#options.terms.migrationId))));
+      return context.effect(() =>
+        done(failed(tooLateToCancelError(this.#options.terms.migrationId))),
+      );
     }
     this.#step({ type: 'cancel', reason }, context);
     context.effect(() => done(succeeded(undefined)));
   }
 
-  #news(news: LinkNews, context: Context): void {
-    const returned = news.type === 'envelope' ? news.envelope.returnBytes : null;
-    if (returned) return this.#returned(returned, context);
-    for (const warning of news.type === 'envelope' ? this.#report.remarks.hear(news.envelope) : [])
+  #onLinkEvent(event: SessionLinkEvent, context: Context): void {
+    const returned = event.type === 'envelope' ? event.envelope.returnBytes : null;
+    if (returned) return this.#onReturnBytes(returned, context);
+    for (const warning of event.type === 'envelope'
+      ? this.#report.receivedWarnings.receiveReport(event.envelope)
+      : [])
       context.effect(() => this.#options.log('warning', warning));
-    const input = this.#shell.translate(news);
-    if (input?.type === 'linkUp') this.#tellTaken(context);
+    const input = this.#shell.translate(event);
+    if (input?.type === 'linkUp') this.#acknowledgeReturnBytes(context);
     if (input?.type === 'message' && input.message.type === 'prepareReply') {
       const { outcome } = input.message;
       this.#isPeerFull = !outcome.ok && outcome.error.code === 'ERR_DWCP_LIMIT';
@@ -184,22 +193,22 @@ export class SourceSession {
     if (input !== null) this.#step(input, context);
   }
 
-  #returned(piece: dwcp.IReturnBytes, context: Context): void {
+  #onReturnBytes(piece: dwcp.IReturnBytes, context: Context): void {
     const outgoing = this.#outgoing;
-    const returns = this.#returns;
-    if (returns === null) return;
-    const data = returns.take({ offset: piece.offset ?? 0, data: piece.data ?? NOTHING });
+    const returnReader = this.#returnReader;
+    if (returnReader === null) return;
+    const data = returnReader.take({ offset: piece.offset ?? 0, data: piece.data ?? EMPTY_BYTES });
     if (data === null) {
-      const error = returnPathGap(this.#options.terms.guestName, this.#options.to);
+      const error = returnPathGapError(this.#options.terms.guestName, this.#options.to);
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
     context.effect(() => outgoing?.writeReturn?.(data));
-    if (returns.tellNow()) this.#tellTaken(context);
+    if (returnReader.takeDueAck()) this.#acknowledgeReturnBytes(context);
   }
 
-  #tellTaken(context: Context): void {
-    const bytes = this.#returns?.takenBytes ?? 0;
+  #acknowledgeReturnBytes(context: Context): void {
+    const bytes = this.#returnReader?.takenBytes ?? 0;
     if (bytes === 0) return;
     const { migrationId } = this.#options.terms;
     const path = sessionPath(migrationId);
@@ -207,11 +216,11 @@ export class SourceSession {
     context.effect(() => this.#shell.sendEnvelope({ from: path, to: path, returnTaken }));
   }
 
-  #opened(outcome: Outcome<OutgoingMigration>, context: Context): void {
+  #onOpened(outcome: Outcome<OutgoingMigration>, context: Context): void {
     if (outcome.ok) {
-      this.#report.opened(outcome.value);
+      this.#report.onOpened(outcome.value);
       this.#outgoing = outcome.value;
-      this.#returns = new ReturnReader();
+      this.#returnReader = new ReturnReader();
     }
     this.#step(
       { type: 'opened', outcome, handover: this.#options.guest?.handover?.steps },
@@ -220,14 +229,15 @@ export class SourceSession {
   }
 
   #step(input: SourceInput, context: Context): void {
-    if (input.type === 'stored') this.#shell.noteStored(input);
+    if (input.type === 'stored') this.#shell.markDurable(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     const after = this.#machine.phase;
-    this.#report.stepped(context.nowUs());
+    this.#report.afterStep(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
     const isRecorded = input.type === 'stored' && input.token === 'outdated';
-    if ((isShownAtOnce(before, after) || isRecorded) && !this.#isFinished) this.#publish(context);
+    if ((needsImmediateStatus(before, after) || isRecorded) && !this.#isFinished)
+      this.#publish(context);
   }
 
   #perform(effect: SourceEffect, context: Context): void {
@@ -242,12 +252,12 @@ export class SourceSession {
           type: 'measured',
           outcome,
         }));
-        return context.effect(() => opened(outgoing).round(reported));
+        return context.effect(() => requireOpened(outgoing).round(reported));
       }
       case 'askReceived': {
         const { firstPage, pageCount } = effect;
         const { migrationId } = this.#options.terms;
-        const key = outgoing?.holdKey ?? NOTHING;
+        const key = outgoing?.holdKey ?? EMPTY_BYTES;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
         return context.effect(() => this.#shell.sendEnvelope(encodeMessage(migrationId, message)));
       }
@@ -255,7 +265,7 @@ export class SourceSession {
         const compared = context.completion<number>((outcome) =>
           toInput({ type: 'compareReceived', outcome }),
         );
-        return context.effect(() => compareReceived(opened(outgoing), effect, compared));
+        return context.effect(() => compareReceived(requireOpened(outgoing), effect, compared));
       }
       case 'recheck': {
         const checked = context.completion<void>((outcome) =>
@@ -268,14 +278,18 @@ export class SourceSession {
         return this.#cutovers.answer(effect.outcome, context);
       case 'help': {
         const helped = context.completion<void>((outcome) => toInput({ type: 'helped', outcome }));
-        const parts = { ...this.#options, outgoing: opened(outgoing), link: this.#shell.link };
-        return help(effect.help, parts, helped, context);
+        const dependencies = {
+          ...this.#options,
+          outgoing: requireOpened(outgoing),
+          link: this.#shell.link,
+        };
+        return applyConvergenceMeasure(effect.help, dependencies, helped, context);
       }
       case 'stopAndCopy': {
         const copied = context.completion<RoundReport>((outcome) =>
           toInput({ type: 'copied', outcome }),
         );
-        return context.effect(() => opened(outgoing).stopAndCopy(copied));
+        return context.effect(() => requireOpened(outgoing).stopAndCopy(copied));
       }
       case 'flushStorage': {
         const flushed = done('flushStorage');
@@ -284,12 +298,12 @@ export class SourceSession {
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
       case 'fence': {
-        const fenced = checkingVolumes(this.#options, done('fence'));
-        return context.effect(() => opened(outgoing).fence(fenced));
+        const onFrozen = withVolumeCheck(this.#options, done('fence'));
+        return context.effect(() => requireOpened(outgoing).fence(onFrozen));
       }
       case 'stopForPostcopy': {
-        const fenced = checkingVolumes(this.#options, done('fence'));
-        return context.effect(() => stopForPostcopy(opened(outgoing), fenced));
+        const onFrozen = withVolumeCheck(this.#options, done('fence'));
+        return context.effect(() => stopForPostcopy(requireOpened(outgoing), onFrozen));
       }
       case 'postcopy': {
         const whole = done('postcopy');
@@ -300,16 +314,18 @@ export class SourceSession {
         const answered = context.completion<Digests>((outcome) =>
           toInput({ type: 'digests', firstPage, outcome }),
         );
-        return context.effect(() => opened(outgoing).digests(firstPage, pageCount, answered));
+        return context.effect(() =>
+          requireOpened(outgoing).digests(firstPage, pageCount, answered),
+        );
       }
       case 'abortGuest': {
         const aborted = done('abortGuest');
-        this.#returns = null;
-        return context.effect(() => opened(outgoing).abort(aborted));
+        this.#returnReader = null;
+        return context.effect(() => requireOpened(outgoing).abort(aborted));
       }
       case 'unfence': {
-        const unfenced = done('unfence');
-        return context.effect(() => unfence(this.#options, unfenced));
+        const onUnfrozen = done('unfence');
+        return context.effect(() => unfreeze(this.#options, onUnfrozen));
       }
       case 'destroySource': {
         const destroyed = done('destroySource');
@@ -327,7 +343,7 @@ export class SourceSession {
 
   #open({ type: _, ...agreed }: SourceEffect & { type: 'openOutgoing' }, context: Context): void {
     const { guest } = this.#options;
-    const terms = termsOfAttempt(this.#options.terms, attemptIn(agreed.endpoint));
+    const parameters = parametersForAttempt(this.#options.terms, attemptNumberOf(agreed.endpoint));
     const link = this.#shell.link;
     const opening = context.completion<OutgoingMigration>((outcome) => ({
       type: 'outgoing',
@@ -338,19 +354,19 @@ export class SourceSession {
     );
     const onWritten = context.listener<void>(() => toInput({ type: 'written' }));
     if (guest === null || link === null) {
-      return context.effect(() => opening(failed(linkDown(this.#options.to))));
+      return context.effect(() => opening(failed(linkDownError(this.#options.to))));
     }
-    const { refusal, honoured } = this.#report.remarks;
+    const { refusal, honoured } = this.#report.receivedWarnings;
     if (refusal !== null) return context.effect(() => opening(failed(refusal)));
     const options = {
-      ...outgoingSettings(this.#options, terms),
+      ...outgoingSettings(this.#options, parameters),
       ...agreed,
       honoured,
       link: link.bulk,
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),
     };
-    context.effect(() => openSource(guest, terms, options, this.#end.opening(opening)));
+    context.effect(() => openSource(guest, parameters, options, this.#end.opening(opening)));
   }
 
   #finish(result: SourceResult, context: Context): void {
@@ -364,7 +380,7 @@ export class SourceSession {
     const bulk = this.#shell.link?.bulk;
     const receipt =
       result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;
-    const isPeerFull = result.type === 'stayed' && this.#triesAgain(result.error);
+    const isPeerFull = result.type === 'stayed' && this.#willRequeue(result.error);
     const finish = { result, receipt, isPeerFull };
     const status = this.#report.status(finish, nowUs);
     if (!isPeerFull) context.effect(() => this.#options.publish(status));
@@ -373,26 +389,26 @@ export class SourceSession {
   }
 
   /** Whether the busy destination refused the migration and it will be queued again. */
-  #triesAgain(error: DwcpError | null): boolean {
+  #willRequeue(error: DwcpError | null): boolean {
     const isRefusal = error?.code === 'ERR_DWCP_LIMIT';
     return this.#isPeerFull && isRefusal && this.#options.mayWait === true;
   }
 
   #publish(context: Context): void {
-    if (this.#triesAgain(this.#machine.failure) || this.#machine.isRecordingOutdated) return;
+    if (this.#willRequeue(this.#machine.failure) || this.#machine.isRecordingOutdated) return;
     this.#report.sample(context.nowUs());
     const status = this.#report.status(null, context.nowUs());
     context.effect(() => this.#options.publish(status));
   }
 }
 
-const NOTHING = new Uint8Array(0);
+const EMPTY_BYTES = new Uint8Array(0);
 
 function toInput(input: SourceInput): SourceMessage {
   return { type: 'input', input };
 }
 
-function opened(outgoing: OutgoingMigration | null): OutgoingMigration {
+function requireOpened(outgoing: OutgoingMigration | null): OutgoingMigration {
   assert(outgoing !== null, 'the outgoing migration was opened');
   return outgoing;
 }

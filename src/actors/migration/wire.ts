@@ -7,20 +7,20 @@ import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
-import type { Remarks } from '../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   JSON_BYTES_MAX,
   type MigrationMessage,
-  type MigrationTerms,
+  type MigrationParameters,
   RECEIVED_BLOCK_PAGES,
   RESUME_GRACE_MS_MAX,
   type VerifyMode,
 } from '../../protocols/migration/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { guestName as guestNameForm } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
 const MACHINE_KEYS_MAX = 256;
@@ -49,17 +49,20 @@ export function encodeMessage(migrationId: string, message: MigrationMessage): d
 }
 
 /** Adds the destination's remarks to those of its messages that carry them. */
-export function addRemarks(envelope: dwcp.IEnvelope, remarks: Remarks | null): void {
+export function addWarnings(
+  envelope: dwcp.IEnvelope,
+  migrationWarnings: MigrationWarnings | null,
+): void {
   const message = envelope.prepareReply ?? envelope.started ?? envelope.resumed;
-  if (!message || remarks === null) return;
-  const { warnings, notes, honoured } = remarks;
+  if (!message || migrationWarnings === null) return;
+  const { warnings, notes, honoured } = migrationWarnings;
   message.remarks = { warnings: [...warnings], notes: [...notes], honoured: [...honoured] };
 }
 
 function payload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
   switch (message.type) {
     case 'prepareRequest': {
-      return { prepareRequest: encodeTerms(message.terms) };
+      return { prepareRequest: encodeParameters(message.terms) };
     }
     case 'prepareReply': {
       const { outcome, usesDigestKey = false, canRecheck = null } = message;
@@ -150,8 +153,8 @@ function errorFields(outcome: Outcome<unknown>): Readonly<Record<string, string>
   return { errorCode: code, errorMessage: message, errorHint: hint ?? '' };
 }
 
-export function encodeTerms(terms: MigrationTerms): dwcp.IPrepareRequest {
-  const { verify, machine, disks = [], ...plain } = terms;
+export function encodeParameters(parameters: MigrationParameters): dwcp.IPrepareRequest {
+  const { verify, machine, disks = [], ...plain } = parameters;
   const rest = { machine: { ...machine }, disks: [...disks], verify: VERIFY_TO_WIRE[verify] };
   return { ...plain, ...rest };
 }
@@ -174,7 +177,10 @@ export function decodeMessage(
 
 function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage | null {
   if (envelope.prepareRequest) {
-    return { type: 'prepareRequest', terms: decodeTerms(migrationId, envelope.prepareRequest) };
+    return {
+      type: 'prepareRequest',
+      terms: decodeParameters(migrationId, envelope.prepareRequest),
+    };
   }
   if (envelope.prepareReply) return decodeReply(envelope.prepareReply);
   if (envelope.roundDone) {
@@ -255,7 +261,10 @@ function decodeHeldPages(held: dwcp.IHeldPages): MigrationMessage {
   return { type: 'heldPages', firstPage: integer(held.firstPage, 'firstPage'), hashes };
 }
 
-export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest): MigrationTerms {
+export function decodeParameters(
+  migrationId: string,
+  request: dwcp.IPrepareRequest,
+): MigrationParameters {
   const { guestName, pageBytes, launchJson } = request;
   const guestKind = GUEST_KINDS.find((kind) => kind === request.guestKind);
   const machine = request.machine ?? {};
@@ -271,7 +280,7 @@ export function decodeTerms(migrationId: string, request: dwcp.IPrepareRequest):
   check(verify !== undefined, `verify mode ${request.verify}`);
   return {
     migrationId,
-    guestName: accept(
+    guestName: validateInput(
       guestNameForm,
       'the VM name that the peer sent',
       guestName,

@@ -35,7 +35,7 @@ export class LinkGovernor {
     this.#governor = new CpuGovernor(budget.maxCpuPercent);
     this.#usedUs = budget.usedUs();
     this.#sampledUs = context.nowUs();
-    this.#later(context);
+    this.#scheduleTick(context);
   }
 
   govern(context: NodeContext): void {
@@ -55,15 +55,18 @@ export class LinkGovernor {
     });
     this.#usedUs = usedUs;
     this.#sampledUs = context.nowUs();
-    if (cap > 0) this.#deal(cap, sent);
-    this.#later(context);
+    if (cap > 0) this.#divideBandwidth(cap, sent);
+    this.#scheduleTick(context);
   }
 
   /**
    * Divides the total bandwidth `cap` equally among the links that are sending. An idle link gets
    * the share that it would have if it began to send.
    */
-  #deal(cap: number, sent: readonly { readonly peer: string; readonly bytes: number }[]): void {
+  #divideBandwidth(
+    cap: number,
+    sent: readonly { readonly peer: string; readonly bytes: number }[],
+  ): void {
     const busy = sent.filter(({ bytes }) => bytes > 0).length;
     for (const { peer, bytes } of sent) {
       const share = Math.round(cap / (bytes > 0 ? busy : busy + 1));
@@ -76,7 +79,7 @@ export class LinkGovernor {
     }
   }
 
-  #later(context: NodeContext): void {
+  #scheduleTick(context: NodeContext): void {
     context.setTimer('govern', context.nowUs() + INTERVAL_US, { type: 'govern' });
   }
 }

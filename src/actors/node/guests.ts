@@ -12,8 +12,8 @@ import { reportExit } from './custody/exits.ts';
 import { isReported, RunReports } from './custody/run-reports.ts';
 import { freeOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
-  GuestNews,
-  GuestNoted,
+  GuestMessage,
+  GuestRecorded,
   GuestReleased,
   GuestState,
   NodeContext,
@@ -28,23 +28,23 @@ const POLL_ALL_EVERY_US = 3_000_000;
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
  */
-const OPEN_LOOKS_MAX = 4;
+const PENDING_POLLS_MAX = 4;
 /** How long `release` waits for the log. It succeeds even if the log has not answered by then. */
 const RELEASE_TIMEOUT_MS = 2_000;
 
-export type Insist = (command: OwnershipCommand, context: NodeContext) => void;
+export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
 export class GuestTable {
   readonly #options: NodeActorOptions;
-  readonly #insist: Insist;
+  readonly #proposeUntilApplied: ProposeUntilApplied;
   readonly #reports: RunReports;
   readonly #guests = new Map<string, ManagedGuest>();
-  readonly #openLooks = new WeakMap<Guest, number>();
+  readonly #pendingPolls = new WeakMap<Guest, number>();
   #polledUs = -POLL_ALL_EVERY_US;
 
-  constructor(options: NodeActorOptions, insist: Insist) {
+  constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
-    this.#insist = insist;
+    this.#proposeUntilApplied = proposeUntilApplied;
     this.#reports = new RunReports(options.id, options.ownership, options.volumes?.registry);
   }
 
@@ -52,24 +52,24 @@ export class GuestTable {
     return this.#guests.get(name);
   }
 
-  receive(news: GuestNews, context: NodeContext): void {
-    switch (news.type) {
+  receive(message: GuestMessage, context: NodeContext): void {
+    switch (message.type) {
       case 'guestExited':
-        return this.#exited(news.guest, context);
+        return this.#onExited(message.guest, context);
       case 'noted':
-        return this.#noted(news, context);
+        return this.#onRecorded(message, context);
       case 'released':
-        return this.#released(news, context);
+        return this.#onReleased(message, context);
       case 'recordRemoved':
-        return this.#recordRemoved(news, context);
+        return this.#recordRemoved(message, context);
       case 'observed':
-        return this.#observed(news.guest, news.state, news.workload);
+        return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'confirmedState':
-        return news.runs ? undefined : this.#resumeConfirmed(news.guest, context);
+        return message.runs ? undefined : this.#resumeConfirmed(message.guest, context);
       case 'poll':
         return this.#poll(context);
       default:
-        return this.#reports.receive(news, context);
+        return this.#reports.receive(message, context);
     }
   }
 
@@ -99,10 +99,15 @@ export class GuestTable {
       );
       return context.effect(() => done(failed(error)));
     }
-    const noted = context.completion<void>((outcome) => ({ type: 'noted', guest, outcome, done }));
+    const onRecorded = context.completion<void>((outcome) => ({
+      type: 'noted',
+      guest,
+      outcome,
+      done,
+    }));
     // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
     // so that a crash in between leaves at least one of the two.
-    context.effect(() => this.#store(guest, epoch, noted));
+    context.effect(() => this.#store(guest, epoch, onRecorded));
     this.#track(guest, epoch, 'running', context);
   }
 
@@ -110,7 +115,7 @@ export class GuestTable {
    * Fails the adoption if the VM's record could not be stored, because a restarted agent would not
    * find the VM.
    */
-  #noted({ guest, outcome, done }: GuestNoted, context: NodeContext): void {
+  #onRecorded({ guest, outcome, done }: GuestRecorded, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) {
       this.#protect(guest, context);
@@ -131,7 +136,7 @@ export class GuestTable {
     context.effect(() => guest.release?.(released));
   }
 
-  #released({ guest, outcome, done }: GuestReleased, context: NodeContext): void {
+  #onReleased({ guest, outcome, done }: GuestReleased, context: NodeContext): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
@@ -150,12 +155,12 @@ export class GuestTable {
    * does not know.
    */
   ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
-    const { offNotes, storage } = this.#options;
+    const { offRecords, storage } = this.#options;
     const removed = context.completion<void>((outcome) => {
       return { type: 'recordRemoved', name, epoch, outcome, onReleased };
     });
     context.effect(() => {
-      offNotes.ended(name, epoch);
+      offRecords.ended(name, epoch);
       storage.remove(`guest/${name}`, removed);
     });
   }
@@ -163,7 +168,7 @@ export class GuestTable {
   #recordRemoved({ name, epoch, outcome, onReleased }: RecordRemoved, context: NodeContext): void {
     const { id: host, ownership } = this.#options;
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
-    if (onReleased === undefined) return this.#insist(unregister, context);
+    if (onReleased === undefined) return this.#proposeUntilApplied(unregister, context);
     if (!outcome.ok) {
       // The VM's record could not be removed, so keep the VM registered in the log. A restarted
       // agent then manages it again, whereas it would kill a recorded VM that the log does not
@@ -171,7 +176,7 @@ export class GuestTable {
       reportFault(this.#options, outcome.error);
       return context.effect(onReleased);
     }
-    this.#insist(unregister, context);
+    this.#proposeUntilApplied(unregister, context);
     // Wait for the log, because the caller may use the name on another host next.
     context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, onReleased));
   }
@@ -200,11 +205,11 @@ export class GuestTable {
     if (this.#guests.size === 0) this.#pollLater(context);
     const offsetUs = freeOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
     this.#guests.set(name, { guest, epoch, recordedEpoch: epoch, offsetUs, ...idle });
-    context.effect(() => this.#options.offNotes.drop(name));
+    context.effect(() => this.#options.offRecords.drop(name));
     const exited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void exited(null)));
-    this.#observed(guest, state, null);
-    this.#look(guest, context);
+    this.#onStateObserved(guest, state, null);
+    this.#pollState(guest, context);
   }
 
   /**
@@ -228,11 +233,11 @@ export class GuestTable {
    * Called when a migration has failed and the VM stays on this host. If the VM's process exited
    * during the migration, the cleanup that was postponed then happens now.
    */
-  stayed(name: string, context: NodeContext): void {
+  onMigrationFailed(name: string, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     managed.migrationId = null;
-    if (managed.isGone) this.#exited(managed.guest, context);
+    if (managed.isGone) this.#onExited(managed.guest, context);
     else this.#recordEpoch(managed, context);
   }
 
@@ -240,7 +245,7 @@ export class GuestTable {
    * Called once the log confirms this host as owner. Resumes the VM unless it is migrating, because
    * a migration that was interrupted by an agent crash may have left it paused.
    */
-  confirmed(name: string, epoch: number, context: NodeContext): void {
+  onOwnerConfirmed(name: string, epoch: number, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed === undefined) return;
     managed.epoch = epoch;
@@ -254,7 +259,7 @@ export class GuestTable {
     });
     context.effect(() => guest.state(read));
     // That reading may take in a change, for which the next poll would then not look.
-    this.#look(guest, context);
+    this.#pollState(guest, context);
   }
 
   /**
@@ -294,7 +299,7 @@ export class GuestTable {
     this.#polledUs = nowUs;
     for (const managed of this.#guests.values()) {
       const isDue = nowUs >= firstBeatUs(lastUs, POLL_ALL_EVERY_US, managed.offsetUs);
-      if (isDue || !this.#isUnchanged(managed)) this.#look(managed.guest, context);
+      if (isDue || !this.#isUnchanged(managed)) this.#pollState(managed.guest, context);
       if (isReported(managed, this.#options.view)) this.#reports.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
@@ -302,7 +307,7 @@ export class GuestTable {
 
   #isUnchanged(managed: ManagedGuest): boolean {
     const { guest } = managed;
-    if (!guest.isUnchanged || this.#openLooks.get(guest)) return false;
+    if (!guest.isUnchanged || this.#pendingPolls.get(guest)) return false;
     return isStatusCurrent(managed, this.#options.view);
   }
 
@@ -315,7 +320,7 @@ export class GuestTable {
     for (const { guest } of this.#guests.values()) guest.detach();
   }
 
-  #exited(guest: Guest, context: NodeContext): void {
+  #onExited(guest: Guest, context: NodeContext): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
@@ -336,12 +341,12 @@ export class GuestTable {
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
   #endedWithHost(name: string, epoch: number, context: NodeContext): void {
-    const { ends, view, offNotes, storage, log } = this.#options;
+    const { ends, view, offRecords, storage, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
     ends?.add(name, epoch, 'hostDown');
     if (!view.canFailOver(name)) return this.ended(name, epoch, context);
     context.effect(() => {
-      offNotes.ended(name, epoch);
+      offRecords.ended(name, epoch);
       storage.remove(`guest/${name}`, () => {});
     });
   }
@@ -355,7 +360,7 @@ export class GuestTable {
     managed.recordedEpoch = epoch;
     context.effect(() => {
       if (epoch !== recordedEpoch) this.#store(guest, epoch, () => {});
-      this.#options.offNotes.drop(guest.reference.name);
+      this.#options.offRecords.drop(guest.reference.name);
     });
   }
 
@@ -364,15 +369,15 @@ export class GuestTable {
     this.#options.storage.put(`guest/${reference.name}`, value, done);
   }
 
-  #look(guest: Guest, context: NodeContext): void {
-    const count = (by: number): void =>
-      void this.#openLooks.set(guest, (this.#openLooks.get(guest) ?? 0) + by);
-    if (this.#openLooks.get(guest) === OPEN_LOOKS_MAX) return;
+  #pollState(guest: Guest, context: NodeContext): void {
+    const count = (delta: number): void =>
+      void this.#pendingPolls.set(guest, (this.#pendingPolls.get(guest) ?? 0) + delta);
+    if (this.#pendingPolls.get(guest) === PENDING_POLLS_MAX) return;
     count(1);
     const observed = context.listener<{
       readonly state: GuestState;
       readonly workload: WorkloadReport | null;
-    }>((seen) => ({ type: 'observed', guest, ...seen }));
+    }>((observation) => ({ type: 'observed', guest, ...observation }));
     context.effect(() =>
       guest.state((state) => {
         count(-1);
@@ -384,7 +389,7 @@ export class GuestTable {
     );
   }
 
-  #observed(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {
+  #onStateObserved(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;

@@ -39,7 +39,7 @@ export class LinkTable {
   }
 
   /** Records why a connected peer's link cannot carry memory. Null clears the problem. */
-  trouble(peer: string, error: DwcpError | null): void {
+  setProblem(peer: string, error: DwcpError | null): void {
     if (error === null) this.#view.problems.delete(peer);
     else this.#view.problems.set(peer, error);
   }

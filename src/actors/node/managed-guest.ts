@@ -1,7 +1,7 @@
 /** What the node keeps about one of its VMs, and what it shows of that. */
 import type { GuestStatus } from '../../api.ts';
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
-import { askedId } from '../ids.ts';
+import { migrationIdOfAttempt } from '../ids.ts';
 import type { NodeView } from '../view/view.ts';
 import type { GuestState } from './messages.ts';
 
@@ -50,7 +50,7 @@ export function statusOf(
 ): GuestStatus {
   const { guest, epoch } = managed;
   const { name, kind, pid } = guest.reference;
-  const migrationId = managed.migrationId && askedId(managed.migrationId);
+  const migrationId = managed.migrationId && migrationIdOfAttempt(managed.migrationId);
   const migration = migrationId === null ? null : view.migrations.get(migrationId);
   return {
     name,
@@ -73,9 +73,9 @@ export function statusOf(
  * has paused the VM, its status also changes with the migration's phase.
  */
 export function isStatusCurrent(managed: ManagedGuest, view: NodeView): boolean {
-  const shown = view.guests.get(managed.guest.reference.name);
-  const migrationId = managed.migrationId && askedId(managed.migrationId);
-  if (shown?.migrationId !== migrationId || shown.epoch !== managed.epoch) return false;
+  const guestView = view.guests.get(managed.guest.reference.name);
+  const migrationId = managed.migrationId && migrationIdOfAttempt(managed.migrationId);
+  if (guestView?.migrationId !== migrationId || guestView.epoch !== managed.epoch) return false;
   if (migrationId === null) return true;
-  return shown.state === 'running' && view.migrations.get(migrationId)?.phase === 'precopy';
+  return guestView.state === 'running' && view.migrations.get(migrationId)?.phase === 'precopy';
 }

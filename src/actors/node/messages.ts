@@ -21,11 +21,11 @@ import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
-import type { ClaimNews } from './custody/claims.ts';
-import type { ReportNews } from './custody/run-reports.ts';
+import type { ClaimEvent } from './custody/claims.ts';
+import type { RunReportMessage } from './custody/run-reports.ts';
 import type { DryRunMessage } from './migrations/dry-run.ts';
 import type { IncomingChecked } from './migrations/inbox.ts';
-import type { Searched, SilentGuest } from './search.ts';
+import type { SearchResult, UnresponsiveGuest } from './search.ts';
 
 export interface MigrateCommand {
   readonly type: 'migrate';
@@ -42,7 +42,7 @@ export interface MigrateCommand {
 }
 
 /** The current description of a VM whose migration is about to begin. */
-export interface DescribedMove {
+export interface GuestDescribed {
   readonly type: 'described';
   readonly migrationId: string;
   readonly described: Outcome<GuestDescription>;
@@ -85,7 +85,7 @@ export type NodeCommand =
       readonly type: 'claim';
       readonly guestName: string;
       readonly operator: string;
-      readonly terms?: ClaimTerms;
+      readonly parameters?: ClaimTerms;
       readonly done: Completion<ClaimReceipt>;
     }
   | {
@@ -103,7 +103,7 @@ export type NodeCommand =
     };
 
 /** The results of reading and storing the link modes that operators set. */
-export type ModeNews =
+export type LinkModeMessage =
   | { readonly type: 'modesRead'; readonly outcome: Outcome<readonly StoredRecord[]> }
   | {
       readonly type: 'modeStored';
@@ -116,7 +116,7 @@ export type ModeNews =
 export type GuestState = 'running' | 'paused' | 'fenced';
 
 /** The result of writing the on-disk record of a VM that this node is starting to manage. */
-export interface GuestNoted {
+export interface GuestRecorded {
   readonly type: 'noted';
   readonly guest: Guest;
   readonly outcome: Outcome<void>;
@@ -152,9 +152,9 @@ export interface ReportedCommand {
   readonly untilUs?: number;
 }
 
-export type GuestNews =
-  | ReportNews
-  | GuestNoted
+export type GuestMessage =
+  | RunReportMessage
+  | GuestRecorded
   | GuestReleased
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
@@ -172,13 +172,13 @@ export type GuestNews =
  * This host applied a log entry about a VM. The entry may be outdated, so the node confirms it with
  * the log before acting.
  */
-export interface OwnershipNews {
+export interface OwnershipChanged {
   readonly type: 'ownershipNews';
   readonly vm: string;
   readonly now: VmOwnership | null;
 }
 
-export interface Insisted {
+export interface RetriedCommandAnswer {
   readonly type: 'insisted';
   readonly key: string;
   readonly outcome: Outcome<OwnershipAnswer>;
@@ -188,7 +188,7 @@ export interface Insisted {
  * The replicated log's answer to the question of which host owns a VM that has a process on this
  * host.
  */
-export interface Confirmed {
+export interface OwnershipConfirmation {
   readonly type: 'confirmed';
   readonly guest: Guest;
   /** True if this answers a `register` command, and false if it answers an ownership query. */
@@ -199,13 +199,15 @@ export interface Confirmed {
 export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
 
 /** Messages about VMs whose processes did not respond when the node started. */
-export type SearchNews = Searched | { readonly type: 'searchAgain'; readonly silent: SilentGuest };
+export type SearchMessage =
+  | SearchResult
+  | { readonly type: 'searchAgain'; readonly unresponsive: UnresponsiveGuest };
 
 export type LogReport =
-  | OwnershipNews
-  | Insisted
-  | Confirmed
-  | ClaimNews
+  | OwnershipChanged
+  | RetriedCommandAnswer
+  | OwnershipConfirmation
+  | ClaimEvent
   /**
    * Asks the node to propose a command to the replicated log until it is applied, even if the
    * migration session that sent it has ended.
@@ -217,7 +219,7 @@ export type LogReport =
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
 export type SessionReport =
-  | DescribedMove
+  | GuestDescribed
   | DryRunMessage
   | IncomingChecked
   | {
@@ -243,11 +245,11 @@ export type NodeMessage =
   | LinkReport
   | NodeCommand
   | ReportedCommand
-  | GuestNews
+  | GuestMessage
   | LogReport
   | SessionReport
-  | ModeNews
-  | SearchNews
+  | LinkModeMessage
+  | SearchMessage
   | { readonly type: 'govern' };
 
 export type NodeContext = ActorContext<NodeMessage>;

@@ -8,7 +8,7 @@ import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
 import type { LinkTable } from './links.ts';
-import type { ModeNews, NodeCommand, NodeContext } from './messages.ts';
+import type { LinkModeMessage, NodeCommand, NodeContext } from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 
 type Policy = LinkMode | 'auto';
@@ -29,7 +29,10 @@ export class ModeTable {
     context.effect(() => options.storage.list(PREFIX, read));
   }
 
-  receive(message: ModeNews | (NodeCommand & { type: 'setLinkMode' }), context: NodeContext): void {
+  receive(
+    message: LinkModeMessage | (NodeCommand & { type: 'setLinkMode' }),
+    context: NodeContext,
+  ): void {
     switch (message.type) {
       case 'setLinkMode': {
         const { peer, policy, done } = message;
@@ -40,11 +43,11 @@ export class ModeTable {
         return context.effect(() => this.#options.storage.put(`${PREFIX}${peer}`, value, stored));
       }
       case 'modeStored':
-        if (message.outcome.ok) this.#say(message.peer, message.policy);
+        if (message.outcome.ok) this.#setPolicy(message.peer, message.policy);
         return context.effect(() => message.done(message.outcome));
       case 'modesRead':
         if (!message.outcome.ok) return reportFault(this.#options, message.outcome.error);
-        for (const { key, value } of message.outcome.value) this.#remember(key, value);
+        for (const { key, value } of message.outcome.value) this.#restorePolicy(key, value);
         return;
     }
   }
@@ -67,7 +70,7 @@ export class ModeTable {
     view.events$.next({ type: 'linkMode', peer, change });
   }
 
-  #say(peer: string, policy: Policy): void {
+  #setPolicy(peer: string, policy: Policy): void {
     this.#policies.set(peer, policy);
     this.apply(peer);
   }
@@ -76,10 +79,10 @@ export class ModeTable {
    * Restores a stored link mode, unless the operator has set a newer one since startup. An
    * unreadable record is logged and ignored.
    */
-  #remember(key: string, value: Uint8Array): void {
+  #restorePolicy(key: string, value: Uint8Array): void {
     const peer = key.slice(PREFIX.length);
-    const policy = policyIn(value);
-    if (policy !== null && !this.#policies.has(peer)) return this.#say(peer, policy);
+    const policy = parsePolicy(value);
+    if (policy !== null && !this.#policies.has(peer)) return this.#setPolicy(peer, policy);
     if (policy !== null) return;
     const message = `the link mode (transfer tuning) that was saved for the connection to "${peer}" (entry ${key} in the data directory) is invalid and was ignored`;
     reportFault(
@@ -89,7 +92,7 @@ export class ModeTable {
   }
 }
 
-function policyIn(value: Uint8Array): Policy | null {
+function parsePolicy(value: Uint8Array): Policy | null {
   try {
     const { policy } = JSON.parse(new TextDecoder().decode(value)) as { readonly policy: unknown };
     if (policy === 'auto') return policy;

@@ -3,8 +3,8 @@ import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { SpawnOptions } from '../host/system.ts';
-import { askedId } from '../ids.ts';
-import { UNKNOWN_TERMS } from '../migration/terms.ts';
+import { migrationIdOfAttempt } from '../ids.ts';
+import { UNKNOWN_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { Claims } from './custody/claims.ts';
 import { LinkGovernor } from './governor.ts';
@@ -13,7 +13,7 @@ import { LinkTable } from './links.ts';
 import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import { Admission } from './migrations/admission.ts';
 import { DryRuns } from './migrations/dry-run.ts';
-import { Holds } from './migrations/holds.ts';
+import { HeldMigrations } from './migrations/held-migrations.ts';
 import { NodeInbox } from './migrations/inbox.ts';
 import { MigrationQueue } from './migrations/queue.ts';
 import { SessionTable } from './migrations/sessions.ts';
@@ -22,7 +22,7 @@ import { Operations } from './operations.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
 import type { Recovery } from './recovery.ts';
-import { NodeSearch, type Searched } from './search.ts';
+import { NodeSearch, type SearchResult } from './search.ts';
 
 export type { MigrateCommand, NodeMessage } from './messages.ts';
 export type { NodeActorOptions } from './options.ts';
@@ -48,7 +48,7 @@ export class NodeState {
   readonly #links: LinkTable;
   readonly #sessions: SessionTable;
   readonly #operations: Operations;
-  readonly #holds: Holds;
+  readonly #holds: HeldMigrations;
   readonly #claims: Claims;
   readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
@@ -61,9 +61,9 @@ export class NodeState {
   readonly #options: NodeActorOptions;
 
   constructor(options: NodeActorOptions, context: NodeContext) {
-    const insist = (command: OwnershipCommand, asking: NodeContext): void =>
-      this.#ownership.insist(command, asking);
-    const guests = new GuestTable(options, insist);
+    const proposeUntilApplied = (command: OwnershipCommand, callerContext: NodeContext): void =>
+      this.#ownership.proposeUntilApplied(command, callerContext);
+    const guests = new GuestTable(options, proposeUntilApplied);
     const links = new LinkTable(options.view);
     const sessions = new SessionTable(options, guests, links);
     const admission = new Admission(options, guests, links, sessions);
@@ -82,10 +82,10 @@ export class NodeState {
       admission,
       sessions,
       isUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
-      begin: (command, asking) => this.#operations.begin(command, asking),
+      begin: (command, callerContext) => this.#operations.begin(command, callerContext),
     });
     this.#queue = queue;
-    this.#holds = new Holds(options.id, guests, sessions, queue);
+    this.#holds = new HeldMigrations(options.id, guests, sessions, queue);
     this.#operations = new Operations({
       options,
       queue,
@@ -105,7 +105,7 @@ export class NodeState {
     this.#dryRuns = new DryRuns(options, tables);
     this.#inbox = new NodeInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
-    this.#search = new NodeSearch(hypervisors, view.silent, recovery.silent, context);
+    this.#search = new NodeSearch(hypervisors, view.silent, recovery.unresponsive, context);
     this.#recover(recovery, context);
   }
 
@@ -125,22 +125,22 @@ export class NodeState {
         return this.#sessions.tellPeers(peer, { type: 'linkDown', error, isRefusal });
       }
       case 'linkTrouble':
-        this.#links.trouble(message.peer, message.error);
+        this.#links.setProblem(message.peer, message.error);
         if (message.error !== null) reportFault(this.#options, message.error);
         return;
       case 'envelope':
         return this.#inbox.route(message.peer, message.envelope, context);
       case 'ownershipNews':
-        return this.#ownership.heard(message, context);
+        return this.#ownership.onOwnershipChange(message, context);
       case 'insist':
-        return this.#ownership.insist(message.command, context);
+        return this.#ownership.proposeUntilApplied(message.command, context);
       case 'insisted':
-        return this.#ownership.insisted(message, context);
+        return this.#ownership.onCommandAnswer(message, context);
       case 'insistAgain':
-        return this.#ownership.insistAgain(context);
+        return this.#ownership.retryPendingCommands(context);
       case 'confirmed': {
-        this.#ownership.confirmed(message, context);
-        const waiting = this.#ownership.settledMove(message);
+        this.#ownership.onConfirmation(message, context);
+        const waiting = this.#ownership.takeWaitingMigration(message);
         return waiting === null ? undefined : this.#migrate(waiting, context);
       }
       case 'confirmAgain':
@@ -178,9 +178,9 @@ export class NodeState {
         return this.#operations.limit(migrationId, bytesPerSec, done, context);
       }
       case 'searchAgain':
-        return this.#search.search(message.silent, context);
+        return this.#search.search(message.unresponsive, context);
       case 'searched':
-        return this.#found(message, context);
+        return this.#onSearchResult(message, context);
       case 'govern':
         return this.#governor?.govern(context);
       case 'received':
@@ -260,21 +260,22 @@ export class NodeState {
 
   #sessionEnded(migrationId: string, context: NodeContext): void {
     const peer = this.#sessions.get(migrationId)?.peer ?? null;
-    const asked = askedId(migrationId);
+    const baseMigrationId = migrationIdOfAttempt(migrationId);
     this.#bandwidth.forget(migrationId);
     this.#sessions.ended(migrationId);
-    const isWaiting = this.#queue.sessionEnded(asked, peer, context);
-    if (!isWaiting) this.#options.view.complete(asked);
+    const isWaiting = this.#queue.sessionEnded(baseMigrationId, peer, context);
+    if (!isWaiting) this.#options.view.complete(baseMigrationId);
   }
 
   #sourceFinished(report: NodeMessage & { type: 'sourceFinished' }, context: NodeContext): void {
     const { migrationId, outcome } = report;
     const session = this.#sessions.get(migrationId);
-    if (outcome.ok && outcome.value.isPeerFull) this.#queue.refused(askedId(migrationId));
+    if (outcome.ok && outcome.value.isPeerFull)
+      this.#queue.refused(migrationIdOfAttempt(migrationId));
     this.#sessions.sourceFinished(migrationId, outcome, context);
     const stayed = outcome.ok && outcome.value.result.type === 'stayed';
     if (!stayed || session === undefined) return;
-    this.#ownership.stayed(session.guestName, context);
+    this.#ownership.onMigrationFailed(session.guestName, context);
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
     // A migration that was interrupted by an agent crash may have left the VM paused. Ask the log
@@ -295,19 +296,20 @@ export class NodeState {
    * before the log confirms its owner.
    */
   #recover(recovery: Recovery, context: NodeContext): void {
-    const { id: host, offNotes } = this.#options;
+    const { id: host, offRecords } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
     // These VMs have a live process, so delete any stored note that says that they are off. A crash
     // may have left such a note behind.
-    for (const { reference } of recovery.silent) offNotes.drop(reference.name);
-    for (const { guest } of recovery.guests) offNotes.drop(guest.reference.name);
+    for (const { reference } of recovery.unresponsive) offRecords.drop(reference.name);
+    for (const { guest } of recovery.guests) offRecords.drop(guest.reference.name);
     for (const name of recovery.off.keys()) {
-      const { epoch, isEnded } = offNotes.get(name) ?? { epoch: 0, isEnded: false };
+      const { epoch, isEnded } = offRecords.get(name) ?? { epoch: 0, isEnded: false };
       if (!isEnded) continue;
-      this.#ownership.insist({ type: 'unregister', vm: name, host, epoch }, context);
+      this.#ownership.proposeUntilApplied({ type: 'unregister', vm: name, host, epoch }, context);
     }
     for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
-    for (const fence of recovery.fences) this.#settleFence(fence, context);
+    for (const frozenMigration of recovery.frozenMigrations)
+      this.#settleFrozenMigration(frozenMigration, context);
     for (const arrival of recovery.arrivals) this.#settleArrival(arrival, context);
     for (const incoming of recovery.incoming) this.#reattachIncoming(incoming, context);
     for (const outgoing of recovery.outgoing) this.#reattachOutgoing(outgoing, context);
@@ -319,21 +321,22 @@ export class NodeState {
   }
 
   /** Completes the recovery of a VM that did not respond at startup. */
-  #found(searched: Searched, context: NodeContext): void {
-    const { silent } = searched;
-    const guest = this.#search.found(searched, context);
+  #onSearchResult(searched: SearchResult, context: NodeContext): void {
+    const { unresponsive } = searched;
+    const guest = this.#search.onSearchResult(searched, context);
     if (guest === undefined) return;
-    const { name } = silent.reference;
-    if (silent.type === 'arrival') {
-      return this.#settleArrival({ record: silent.record, guest }, context);
+    const { name } = unresponsive.reference;
+    if (unresponsive.type === 'arrival') {
+      return this.#settleArrival({ record: unresponsive.record, guest }, context);
     }
-    const { epoch, fence } = silent;
+    const { epoch, freezeRecord } = unresponsive;
     if (guest !== null) this.#guests.manage(guest, epoch, context);
     else {
       this.#options.ends?.add(name, epoch, 'hostDown');
       this.#guests.ended(name, epoch, context);
     }
-    if (fence !== null) this.#settleFence({ record: fence, guest }, context);
+    if (freezeRecord !== null)
+      this.#settleFrozenMigration({ record: freezeRecord, guest }, context);
     else if (guest !== null) this.#ownership.confirm(guest, context);
   }
 
@@ -341,11 +344,20 @@ export class NodeState {
    * Recovers a migration whose source VM was frozen for switchover, and whose outcome was unknown
    * when the agent stopped.
    */
-  #settleFence({ record, guest }: Recovery['fences'][number], context: NodeContext): void {
+  #settleFrozenMigration(
+    { record, guest }: Recovery['frozenMigrations'][number],
+    context: NodeContext,
+  ): void {
     const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
-    const terms = { ...UNKNOWN_TERMS, migrationId, guestName, epoch, guestKind: reference.kind };
+    const parameters = {
+      ...UNKNOWN_PARAMETERS,
+      migrationId,
+      guestName,
+      epoch,
+      guestKind: reference.kind,
+    };
     const spec = {
-      terms,
+      terms: parameters,
       to,
       guest,
       reference,
@@ -360,8 +372,8 @@ export class NodeState {
    * Recovers an incoming migration that was partly received, so that the source can continue it.
    */
   #reattachIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
-    const { from, terms } = record;
-    const { migrationId } = terms;
+    const { from, terms: parameters } = record;
+    const { migrationId } = parameters;
     const begin = { type: 'partial', record } as const;
     this.#sessions.spawnDestination({ migrationId, from, begin, arrived: guest }, context);
   }

@@ -1,22 +1,26 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
-import { transfersOf } from '../../protocols/migration/transfers.ts';
+import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { refusalToHold } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
-import { tooLate } from '../migration/shell.ts';
-import { bytesOf, describeFor, termsOf } from '../migration/terms.ts';
+import {
+  buildMigrationParameters,
+  bytesOf,
+  describeForMigration,
+} from '../migration/parameters.ts';
+import { tooLateToCancelError } from '../migration/shell.ts';
 import type { BandwidthTable } from './bandwidth.ts';
 import type { GuestTable } from './guests.ts';
 import type { LinkTable } from './links.ts';
 import type { ManagedGuest } from './managed-guest.ts';
-import type { DescribedMove, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
+import type { GuestDescribed, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import type { Admission } from './migrations/admission.ts';
 import type { MigrationQueue } from './migrations/queue.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
 
-export interface OperationParts {
+export interface OperationDependencies {
   readonly options: NodeActorOptions;
   readonly guests: GuestTable;
   readonly sessions: SessionTable;
@@ -29,30 +33,41 @@ export interface OperationParts {
 }
 
 export class Operations {
-  readonly #parts: OperationParts;
+  readonly #dependencies: OperationDependencies;
 
-  constructor(parts: OperationParts) {
-    this.#parts = parts;
+  constructor(dependencies: OperationDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Starts reading the VM's current configuration. `migrate` continues with the result. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
-    const managed = this.#parts.guests.get(guestName);
-    const mayGoDirect = () => this.#parts.options.view.flags.choose('direct-memory', migrationId);
+    const managed = this.#dependencies.guests.get(guestName);
+    const mayUseDirectPath = () =>
+      this.#dependencies.options.view.flags.choose('direct-memory', migrationId);
     if (managed !== undefined)
-      return describe(managed.guest, command, this.#parts.options, context, mayGoDirect);
-    this.#parts.queue.settle(migrationId, this.#parts.admission.notManaged(guestName), context);
+      return describe(
+        managed.guest,
+        command,
+        this.#dependencies.options,
+        context,
+        mayUseDirectPath,
+      );
+    this.#dependencies.queue.settle(
+      migrationId,
+      this.#dependencies.admission.notManaged(guestName),
+      context,
+    );
   }
 
   /**
    * Starts the migration once the VM's configuration has been read. Whether the migration may begin
    * is checked again, because that may have changed in the meantime.
    */
-  migrate({ migrationId, described }: DescribedMove, context: NodeContext): void {
+  migrate({ migrationId, described }: GuestDescribed, context: NodeContext): void {
     const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
-      this.#parts;
-    const begun = queue.begun(migrationId);
+      this.#dependencies;
+    const begun = queue.activeAttempt(migrationId);
     // The migration was cancelled while the VM's configuration was being read.
     if (begun === null) return;
     const { command } = begun;
@@ -66,33 +81,45 @@ export class Operations {
     const { guest, epoch } = managed;
     if (!described.ok) return queue.settle(migrationId, described.error, context);
     const name = { migrationId: begun.id, transferId: command.transferId, epoch: epoch + 1 };
-    const agreed = termsOf(name, described.value, options, this.#parts.options);
+    const agreed = buildMigrationParameters(
+      name,
+      described.value,
+      options,
+      this.#dependencies.options,
+    );
     if (!agreed.ok) return queue.settle(migrationId, agreed.error, context);
-    const crowded = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
-    if (crowded !== null) return queue.settle(migrationId, crowded, context);
-    if (queue.waitsForLink(migrationId, transfersOf(agreed.value, 'source'), context)) return;
-    const terms = { ...agreed.value, digestKey: newDigestKey(this.#parts.options.random) };
+    const holdRefusal = refusalToHold(agreed.value, to, sessions.heldTransfersTo(to));
+    if (holdRefusal !== null) return queue.settle(migrationId, holdRefusal, context);
+    if (queue.waitsForLink(migrationId, countTransfers(agreed.value, 'source'), context)) return;
+    const parameters = {
+      ...agreed.value,
+      digestKey: newDigestKey(this.#dependencies.options.random),
+    };
     // Beside another migration, a probe of the network would measure only its own share.
     const isAlone = !bandwidth.hasMigrationTo(to);
-    bandwidth.setMigration(terms.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
-    if (isAlone) links.willSend(to, bytesOf(terms));
+    bandwidth.setMigration(parameters.migrationId, to, options.maxBandwidth ?? migrationBandwidth);
+    if (isAlone) links.willSend(to, bytesOf(parameters));
     const { reference } = guest;
-    const { flags } = this.#parts.options.view;
+    const { flags } = this.#dependencies.options.view;
     const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
-    const asked = { ...options, profile };
-    sessions.spawnSource({ terms, to, guest, reference, asked, mayWait }, context, done);
+    const requestedOptions = { ...options, profile };
+    sessions.spawnSource(
+      { terms: parameters, to, guest, reference, asked: requestedOptions, mayWait },
+      context,
+      done,
+    );
   }
 
   release(name: string, done: Completion<void>, context: NodeContext): void {
-    const managed = this.#parts.guests.get(name);
+    const managed = this.#dependencies.guests.get(name);
     if (managed === undefined) return this.#refuseUnmanaged(name, done, context);
     const refusal = refusalToRelease(name, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
-    this.#parts.guests.release(managed.guest, done, context);
+    this.#dependencies.guests.release(managed.guest, done, context);
   }
 
   #refuseUnmanaged(name: string, done: Completion<never>, context: NodeContext): void {
-    const error = this.#parts.admission.notManaged(name);
+    const error = this.#dependencies.admission.notManaged(name);
     context.effect(() => done(failed(error)));
   }
 
@@ -100,14 +127,14 @@ export class Operations {
     { guestName, force, isByHost, done }: NodeMessage & { type: 'stopGuest' },
     context: NodeContext,
   ): void {
-    const managed = this.#parts.guests.get(guestName);
+    const managed = this.#dependencies.guests.get(guestName);
     if (managed === undefined) return this.#refuseUnmanaged(guestName, done, context);
-    const isAborted = this.#parts.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
+    const isAborted = this.#dependencies.sessions.sourceOf(guestName)?.holdStage?.() === 'aborting';
     const isFree = managed.migrationId === null || isAborted;
     const refusal = isFree ? null : refusalToRelease(guestName, managed);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const { guest, epoch } = managed;
-    const ends = isByHost ? null : this.#parts.options.ends;
+    const ends = isByHost ? null : this.#dependencies.options.ends;
     if (isByHost) managed.isEndingWithHost = true;
     else managed.isStopping = true;
     // The guest may outlive this agent, and the next one must not take its end for a loss.
@@ -127,8 +154,8 @@ export class Operations {
   }
 
   resumeGuest(name: string, context: NodeContext): void {
-    const { id, ownership } = this.#parts.options;
-    const managed = this.#parts.guests.get(name);
+    const { id, ownership } = this.#dependencies.options;
+    const managed = this.#dependencies.guests.get(name);
     const entry = ownership.get(name);
     if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
     managed.isEndingWithHost = true;
@@ -139,18 +166,18 @@ export class Operations {
     { migrationId, reason, done }: NodeMessage & { type: 'cancel' },
     context: NodeContext,
   ): void {
-    const { queue, sessions } = this.#parts;
+    const { queue, sessions } = this.#dependencies;
     if (queue.cancel(migrationId, context)) return context.effect(() => done(succeeded(undefined)));
-    const session = sessions.ofMove(migrationId);
+    const session = sessions.findByMigrationId(migrationId);
     if (session === undefined) {
-      const what = `no migration ${migrationId} is running on ${this.#parts.options.id}`;
+      const what = `no migration ${migrationId} is running on ${this.#dependencies.options.id}`;
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, {
         hint: 'See what runs with: dwcp migrations',
       });
       return context.effect(() => done(failed(error)));
     }
     if (session.ref.tell({ type: 'cancel', reason, done }) === 'accepted') return;
-    context.effect(() => done(failed(tooLate(migrationId))));
+    context.effect(() => done(failed(tooLateToCancelError(migrationId))));
   }
 
   /** Sets a migration's bandwidth limit. This works only at its source, which does the sending. */
@@ -160,11 +187,11 @@ export class Operations {
     done: Completion<void>,
     context: NodeContext,
   ): void {
-    const { queue, sessions } = this.#parts;
+    const { queue, sessions } = this.#dependencies;
     if (queue.limit(migrationId, bytesPerSec, context)) {
       return context.effect(() => done(succeeded(undefined)));
     }
-    const session = sessions.ofMove(migrationId);
+    const session = sessions.findByMigrationId(migrationId);
     if (session?.side !== 'source') {
       const elsewhere =
         session === undefined ? '' : `; run the command on its source host, ${session.peer}`;
@@ -173,7 +200,7 @@ export class Operations {
       const error = new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, { hint });
       return context.effect(() => done(failed(error)));
     }
-    this.#parts.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
+    this.#dependencies.bandwidth.setMigration(session.migrationId, session.peer, bytesPerSec);
     context.effect(() => done(succeeded(undefined)));
   }
 }
@@ -183,13 +210,15 @@ function describe(
   command: MigrateCommand,
   host: NodeActorOptions,
   context: NodeContext,
-  mayGoDirect: () => boolean,
+  mayUseDirectPath: () => boolean,
 ): void {
   const { migrationId } = command;
   const answered = context.completion<GuestDescription>((described) => {
     return { type: 'described', migrationId, described };
   });
-  context.effect(() => describeFor(guest, command.options, host, answered, mayGoDirect));
+  context.effect(() =>
+    describeForMigration(guest, command.options, host, answered, mayUseDirectPath),
+  );
 }
 
 /**

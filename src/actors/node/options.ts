@@ -4,14 +4,14 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import type { TermsHost } from '../migration/terms.ts';
+import type { MigrationHostSettings } from '../migration/parameters.ts';
 import type { NodeView } from '../view/view.ts';
 import type { EndReports } from './custody/end-reports.ts';
-import type { OffNotes } from './custody/off-notes.ts';
+import type { OffRecords } from './custody/off-records.ts';
 import type { CpuBudget } from './governor.ts';
 import type { Hypervisors, Recovery } from './recovery.ts';
 
-export interface NodeActorOptions extends TermsHost {
+export interface NodeActorOptions extends MigrationHostSettings {
   readonly id: string;
   readonly hypervisors: Hypervisors;
   readonly storage: Storage;
@@ -22,7 +22,7 @@ export interface NodeActorOptions extends TermsHost {
   readonly recovery: Recovery;
   /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
   readonly hasChangedCluster?: () => boolean;
-  readonly offNotes: OffNotes;
+  readonly offRecords: OffRecords;
   readonly ends?: EndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */

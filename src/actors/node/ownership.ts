@@ -18,35 +18,35 @@ import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
 import type { GuestTable } from './guests.ts';
 import type {
-  Confirmed,
-  Insisted,
   MigrateCommand,
   NodeContext,
-  OwnershipNews,
+  OwnershipChanged,
+  OwnershipConfirmation,
+  RetriedCommandAnswer,
 } from './messages.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
-import { killSilent } from './search.ts';
+import { killUnresponsive } from './search.ts';
 import { unloggedKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
-const AGAIN_US = 1_000_000;
+const RETRY_INTERVAL_US = 1_000_000;
 /**
  * New migrations are refused once this many commands are waiting to be applied by the log. This
  * bounds the backlog, since each migration that fails without a quorum adds an abort command.
  */
-const INSISTED_MAX = 256;
+const PENDING_COMMANDS_MAX = 256;
 
 export class NodeOwnership {
   readonly #options: NodeActorOptions;
   readonly #guests: GuestTable;
   readonly #sessions: SessionTable;
   /** Commands that are retried until applied, keyed by type and by VM or migration. */
-  readonly #insisted = new Map<string, OwnershipCommand>();
+  readonly #pendingCommands = new Map<string, OwnershipCommand>();
   /** The keys of the retried commands (`#insisted`) that currently await the log's answer. */
   readonly #proposed = new Set<string>();
   /** VMs with an ownership query that the log has not answered yet. */
-  readonly #asked = new Set<Guest>();
+  readonly #queriedGuests = new Set<Guest>();
   /**
    * Migration requests, by VM name, that wait until the log has confirmed the VM's owner. The
    * confirmation resumes a paused VM, which would otherwise stay paused for the whole migration.
@@ -67,17 +67,19 @@ export class NodeOwnership {
     this.#guests = guests;
     this.#sessions = sessions;
     this.#unlogged = new Set(options.recovery.unlogged);
-    const { guests: found, silent } = options.recovery;
+    const { guests: recoveredGuests, unresponsive } = options.recovery;
     this.#inherited = new Set(
-      [...found.map(({ guest }) => guest), ...silent].map(({ reference }) => reference.name),
+      [...recoveredGuests.map(({ guest }) => guest), ...unresponsive].map(
+        ({ reference }) => reference.name,
+      ),
     );
     const { ownership } = options;
-    const heard = context.listener<Omit<OwnershipNews, 'type'>>((news) => {
-      return { type: 'ownershipNews', ...news };
+    const listener = context.listener<Omit<OwnershipChanged, 'type'>>((change) => {
+      return { type: 'ownershipNews', ...change };
     });
     context.effect(() => {
-      ownership.onChange((vm, now) => void heard({ vm, now }));
-      for (const now of ownership.list()) heard({ vm: now.vm, now });
+      ownership.onChange((vm, now) => void listener({ vm, now }));
+      for (const now of ownership.list()) listener({ vm: now.vm, now });
     });
   }
 
@@ -86,8 +88,8 @@ export class NodeOwnership {
    * migration might add another. Otherwise null.
    */
   refusalToMigrate(): DwcpError | null {
-    if (this.#insisted.size < INSISTED_MAX) return null;
-    const what = `no new migration can start: ${this.#insisted.size} aborted migrations are waiting for a quorum`;
+    if (this.#pendingCommands.size < PENDING_COMMANDS_MAX) return null;
+    const what = `no new migration can start: ${this.#pendingCommands.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
       hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VMs on this host keep running meanwhile.',
     });
@@ -101,16 +103,18 @@ export class NodeOwnership {
   isUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
     if (ownership.group().leader === null) return false;
-    return this.#isAsked(guestName) || (ownership.get(guestName)?.migration ?? null) !== null;
+    return (
+      this.#isQueryPending(guestName) || (ownership.get(guestName)?.migration ?? null) !== null
+    );
   }
 
   /**
    * If the replicated log has yet to confirm the VM's owner, postpones the migration and returns
-   * true. {@link settledMove} returns the request once the log has answered.
+   * true. {@link takeWaitingMigration} returns the request once the log has answered.
    */
   postpones(command: MigrateCommand): boolean {
     const { guestName } = command;
-    if (!this.#isAsked(guestName) || this.#waiting.has(guestName)) return false;
+    if (!this.#isQueryPending(guestName) || this.#waiting.has(guestName)) return false;
     // Without a leader the ownership query would never be answered. Do not postpone the migration
     // then, so that it fails at once with a "no quorum" error.
     if (this.#options.ownership.group().leader === null) return false;
@@ -119,7 +123,7 @@ export class NodeOwnership {
   }
 
   /** Returns the migration request, if any, that waited for the log to confirm this VM's owner. */
-  settledMove({ guest, outcome }: Confirmed): MigrateCommand | null {
+  takeWaitingMigration({ guest, outcome }: OwnershipConfirmation): MigrateCommand | null {
     if (!outcome.ok) return null;
     const { name } = guest.reference;
     const command = this.#waiting.get(name) ?? null;
@@ -127,44 +131,46 @@ export class NodeOwnership {
     return command;
   }
 
-  insist(command: OwnershipCommand, context: NodeContext): void {
+  proposeUntilApplied(command: OwnershipCommand, context: NodeContext): void {
     if (!('vm' in command)) return;
     const subject = command.type === 'abort' ? command.migrationId : command.vm;
     const key = `${command.type} ${subject} ${'epoch' in command ? command.epoch : ''}`;
-    if (this.#insisted.has(key)) return;
-    this.#insisted.set(key, command);
+    if (this.#pendingCommands.has(key)) return;
+    this.#pendingCommands.set(key, command);
     this.#propose(key, command, context);
   }
 
-  insisted({ key, outcome }: Insisted, context: NodeContext): void {
+  onCommandAnswer({ key, outcome }: RetriedCommandAnswer, context: NodeContext): void {
     this.#proposed.delete(key);
     // The log refuses to unregister a VM that exited during a migration until that migration has
     // been aborted. Retry such a command later, like one that got no answer.
     const isEarly = outcome.ok && !outcome.value.ok && outcome.value.code === 'migrationPrepared';
     if (!outcome.ok || isEarly) {
-      return context.setTimer('insist', context.nowUs() + AGAIN_US, { type: 'insistAgain' });
+      return context.setTimer('insist', context.nowUs() + RETRY_INTERVAL_US, {
+        type: 'insistAgain',
+      });
     }
-    const command = this.#insisted.get(key);
-    this.#insisted.delete(key);
+    const command = this.#pendingCommands.get(key);
+    this.#pendingCommands.delete(key);
     if (command?.type !== 'unregister') return;
-    context.effect(() => this.#options.offNotes.unregistered(command.vm, command.epoch));
+    context.effect(() => this.#options.offRecords.unregistered(command.vm, command.epoch));
   }
 
   /** Retries the pending commands. This is safe because they are idempotent. */
-  insistAgain(context: NodeContext): void {
-    for (const [key, command] of this.#insisted) {
+  retryPendingCommands(context: NodeContext): void {
+    for (const [key, command] of this.#pendingCommands) {
       if (!this.#proposed.has(key)) this.#propose(key, command, context);
     }
   }
 
-  heard({ vm, now }: OwnershipNews, context: NodeContext): void {
-    this.#sessions.tellAbout(vm, { type: 'applied', vm: now });
+  onOwnershipChange({ vm, now }: OwnershipChanged, context: NodeContext): void {
+    this.#sessions.tellSessionsOfVm(vm, { type: 'applied', vm: now });
     const managed = this.#guests.get(vm);
     if (now?.owner === this.#options.id) {
       // An operator's claim may have raised the VM's ownership epoch. Take the maximum, because
       // epochs only grow and this notification may be outdated.
       if (managed !== undefined) managed.epoch = Math.max(managed.epoch, now.epoch);
-      this.#abortForgotten(now, context);
+      this.#abortOrphanedMigration(now, context);
       return this.#giveUpBadName(now, context);
     }
     if (managed?.migrationId === null) this.confirm(managed.guest, context);
@@ -173,30 +179,33 @@ export class NodeOwnership {
   /**
    * Rechecks the owner after a failed migration, because it may have changed during the session.
    */
-  stayed(name: string, context: NodeContext): void {
+  onMigrationFailed(name: string, context: NodeContext): void {
     const now = this.#options.ownership.get(name);
-    this.heard({ type: 'ownershipNews', vm: name, now }, context);
+    this.onOwnershipChange({ type: 'ownershipNews', vm: name, now }, context);
   }
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
   confirm(guest: Guest, context: NodeContext): void {
-    if (this.#asked.has(guest)) return;
-    this.#asked.add(guest);
+    if (this.#queriedGuests.has(guest)) return;
+    this.#queriedGuests.add(guest);
     // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
     // changes nothing, but the answer names the owner. Asking with a `register` would instead bring
     // back a VM that was stopped on another host.
     const vm = guest.reference.name;
-    this.#ask(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
+    this.#queryOwner(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
   }
 
-  confirmed({ guest, isRegistration, outcome }: Confirmed, context: NodeContext): void {
-    this.#asked.delete(guest);
+  onConfirmation(
+    { guest, isRegistration, outcome }: OwnershipConfirmation,
+    context: NodeContext,
+  ): void {
+    this.#queriedGuests.delete(guest);
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     if (!outcome.ok) {
-      const again = { type: 'confirmAgain', guest } as const;
-      return context.setTimer(`confirm ${name}`, context.nowUs() + AGAIN_US, again);
+      const retryMessage = { type: 'confirmAgain', guest } as const;
+      return context.setTimer(`confirm ${name}`, context.nowUs() + RETRY_INTERVAL_US, retryMessage);
     }
     const { id: host, ownership } = this.#options;
     const { vm } = outcome.value;
@@ -208,14 +217,14 @@ export class NodeOwnership {
     const lastEpoch = history?.lastEpoch ?? ownership.highestEpochGone();
     switch (isForeign ? foreignCopyVerdict(host, vm, history) : copyVerdict(copy, vm, lastEpoch)) {
       case 'keep':
-        return vm === null ? undefined : this.#keep(vm, context);
+        return vm === null ? undefined : this.#keepOwnership(vm, context);
       case 'register':
-        this.#asked.add(guest);
-        return this.#ask(guest, { type: 'register', vm: name, host }, context);
+        this.#queriedGuests.add(guest);
+        return this.#queryOwner(guest, { type: 'register', vm: name, host }, context);
       case 'namesake':
-        return reportFault(this.#options, namesake(name, vm?.owner ?? ''));
+        return reportFault(this.#options, duplicateVmNameError(name, vm?.owner ?? ''));
       case 'kill':
-        reportFault(this.#options, superseded(name, vm));
+        reportFault(this.#options, supersededError(name, vm));
         return this.#guests.disown(name, context);
     }
   }
@@ -226,32 +235,33 @@ export class NodeOwnership {
    * kinds are kept: a VM frozen by a migration, which never resumes by itself and may be the last
    * copy, and a VM not yet registered in the log, which cannot have been started elsewhere.
    */
-  removed(kept: readonly string[], done: () => void, context: NodeContext): void {
+  removed(vmsToKeep: readonly string[], done: () => void, context: NodeContext): void {
     const { id, view, recovery, hypervisors } = this.#options;
-    const isDoomed = (name: string): boolean => !kept.includes(name) && !this.#unlogged.has(name);
+    const isDoomed = (name: string): boolean =>
+      !vmsToKeep.includes(name) && !this.#unlogged.has(name);
     const names = [...view.guests.values()]
       .filter(({ state }) => state !== 'fenced' && state !== 'outcomeUnknown')
       .map(({ name }) => name)
       .filter((name) => isDoomed(name) && this.#guests.get(name) !== undefined);
     // These have not answered since the agent started, and it may exit before they do.
-    const silent = recovery.silent
-      .filter((guest) => guest.type === 'arrival' || guest.fence === null)
+    const unresponsive = recovery.unresponsive
+      .filter((guest) => guest.type === 'arrival' || guest.freezeRecord === null)
       .map(({ reference }) => reference)
       .filter(({ name }) => isDoomed(name) && view.silent.has(name));
-    let left = names.length + silent.length;
-    if (left === 0) return context.effect(done);
+    let pendingCount = names.length + unresponsive.length;
+    if (pendingCount === 0) return context.effect(done);
     const ended = (): void => {
-      left -= 1;
-      if (left === 0) done();
+      pendingCount -= 1;
+      if (pendingCount === 0) done();
     };
     for (const name of names) {
-      reportFault(this.#options, killedByRemoval(id, name));
+      reportFault(this.#options, killedByRemovalError(id, name));
       this.#guests.disown(name, context, ended);
     }
-    for (const reference of silent) {
-      reportFault(this.#options, killedByRemoval(id, reference.name));
+    for (const reference of unresponsive) {
+      reportFault(this.#options, killedByRemovalError(id, reference.name));
       context.effect(() =>
-        killSilent(hypervisors, reference, (killed) => {
+        killUnresponsive(hypervisors, reference, (killed) => {
           if (!killed.ok) reportFault(this.#options, killed.error);
           ended();
         }),
@@ -259,7 +269,7 @@ export class NodeOwnership {
     }
   }
 
-  #ask(guest: Guest, command: OwnershipCommand, context: NodeContext): void {
+  #queryOwner(guest: Guest, command: OwnershipCommand, context: NodeContext): void {
     const isRegistration = command.type === 'register';
     const done = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'confirmed', guest, isRegistration, outcome };
@@ -267,18 +277,18 @@ export class NodeOwnership {
     context.effect(() => this.#options.ownership.propose(command, null, done));
   }
 
-  #keep(vm: VmOwnership, context: NodeContext): void {
+  #keepOwnership(vm: VmOwnership, context: NodeContext): void {
     this.#inherited.delete(vm.vm);
-    this.#guests.confirmed(vm.vm, vm.epoch, context);
-    this.#logged(vm.vm, context);
-    this.#abortForgotten(vm, context);
+    this.#guests.onOwnerConfirmed(vm.vm, vm.epoch, context);
+    this.#markRegistered(vm.vm, context);
+    this.#abortOrphanedMigration(vm, context);
   }
 
-  #isAsked(guestName: string): boolean {
-    return [...this.#asked].some(({ reference }) => reference.name === guestName);
+  #isQueryPending(guestName: string): boolean {
+    return [...this.#queriedGuests].some(({ reference }) => reference.name === guestName);
   }
 
-  #logged(name: string, context: NodeContext): void {
+  #markRegistered(name: string, context: NodeContext): void {
     if (!this.#unlogged.delete(name)) return;
     const { log, storage } = this.#options;
     log({ guest: name }, 'registered a VM from an earlier release in the replicated log');
@@ -289,13 +299,13 @@ export class NodeOwnership {
    * Aborts a migration that the replicated log lists as under way, but that this agent is not
    * running because it restarted or gave up.
    */
-  #abortForgotten({ vm, epoch, migration }: VmOwnership, context: NodeContext): void {
+  #abortOrphanedMigration({ vm, epoch, migration }: VmOwnership, context: NodeContext): void {
     if (migration === null) return;
     const { migrationId } = migration;
     if (this.#sessions.get(migrationId) !== undefined) return;
     const { id: host } = this.#options;
     const reason = 'its source restarted or gave up on the migration';
-    this.insist({ type: 'abort', vm, epoch, migrationId, host, reason }, context);
+    this.proposeUntilApplied({ type: 'abort', vm, epoch, migrationId, host, reason }, context);
   }
 
   /**
@@ -304,7 +314,7 @@ export class NodeOwnership {
    */
   #giveUpBadName({ vm, epoch }: VmOwnership, context: NodeContext): void {
     if (guestName.read(vm) !== null) return;
-    this.insist({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
+    this.proposeUntilApplied({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
   }
 
   #propose(key: string, command: OwnershipCommand, context: NodeContext): void {
@@ -322,14 +332,14 @@ export class NodeOwnership {
  * The error for a VM that predates the replicated log and whose name another host has registered.
  * They are different VMs with the same name, so both keep running.
  */
-function namesake(name: string, owner: string): DwcpError {
+function duplicateVmNameError(name: string, owner: string): DwcpError {
   const what = `two VMs are named "${name}": one has been running on this host since before the cluster kept a shared record of VM names, and host "${owner}" has registered another VM with the same name`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `The VM keeps running but cannot be migrated. Stop either this VM or the one on "${owner}", then restart this agent.`,
   });
 }
 
-function superseded(name: string, vm: VmOwnership | null): DwcpError {
+function supersededError(name: string, vm: VmOwnership | null): DwcpError {
   const now =
     vm === null
       ? 'was taken over by another host and has stopped since'
@@ -343,7 +353,7 @@ function superseded(name: string, vm: VmOwnership | null): DwcpError {
   );
 }
 
-function killedByRemoval(host: string, vm: string): DwcpError {
+function killedByRemovalError(host: string, vm: string): DwcpError {
   const what = `"${host}" was declared powered off and removed from the cluster, so its process of "${vm}" is killed to keep the VM from running twice`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See which host owns the VM now by running "dwcp status" on a host of the cluster.',

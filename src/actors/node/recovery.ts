@@ -8,16 +8,16 @@ import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/h
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type {
   ArrivalRecord,
-  FenceRecord,
+  FreezeRecord,
   IncomingRecord,
   OutgoingRecord,
 } from '../../protocols/migration/types.ts';
-import type { OffNote } from '../../protocols/ownership/custody.ts';
+import type { OffRecord } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, runPlainSteps, type Steps, tryCall } from '../../util/steps.ts';
 import {
   decodeArrival,
-  decodeFence,
+  decodeFreezeRecord,
   decodeGuest,
   decodeIncoming,
   decodeOutgoing,
@@ -25,13 +25,13 @@ import {
   type WaitingRecord,
 } from '../migration/records.ts';
 import type { EndReports } from './custody/end-reports.ts';
-import { decodeOffNotes, keepOffNote } from './custody/off-notes.ts';
-import { type Found, findArrival, findGuest, type SilentGuest } from './search.ts';
+import { decodeOffRecords, storeOffRecord } from './custody/off-records.ts';
+import { type FoundGuest, findArrival, findGuest, type UnresponsiveGuest } from './search.ts';
 
 export interface Recovery {
   readonly guests: readonly RecoveredGuest[];
-  readonly fences: readonly {
-    readonly record: FenceRecord;
+  readonly frozenMigrations: readonly {
+    readonly record: FreezeRecord;
     readonly guest: Guest | null;
   }[];
   /**
@@ -50,9 +50,9 @@ export interface Recovery {
    * The VMs, by name, that certainly do not run here although the log may still name this host as
    * their owner.
    */
-  readonly off: ReadonlyMap<string, OffNote>;
+  readonly off: ReadonlyMap<string, OffRecord>;
   /** VMs whose processes did not respond, and so may be running. */
-  readonly silent: readonly SilentGuest[];
+  readonly unresponsive: readonly UnresponsiveGuest[];
   /**
    * VMs that were started by an old dwcp release that had no replicated log, and so are not
    * registered in it yet.
@@ -81,28 +81,28 @@ export function recover(
 }
 
 interface Records {
-  readonly fences: readonly FenceRecord[];
+  readonly frozenMigrations: readonly FreezeRecord[];
   readonly arrivals: readonly ArrivalRecord[];
   readonly guests: readonly ReturnType<typeof decodeGuest>[];
   readonly unlogged: readonly ReturnType<typeof decodeGuest>[];
   readonly incoming: readonly IncomingRecord[];
   readonly outgoing: readonly OutgoingRecord[];
   readonly waiting: readonly WaitingRecord[];
-  readonly off: ReadonlyMap<string, OffNote>;
+  readonly off: ReadonlyMap<string, OffRecord>;
 }
 
 function* readRecords(storage: Storage): Steps<Records> {
   const list = (kind: string): Steps<readonly StoredRecord[]> =>
     call((done) => storage.list(`${kind}/`, done));
   return {
-    fences: (yield* list('fence')).map(decodeFence),
+    frozenMigrations: (yield* list('fence')).map(decodeFreezeRecord),
     arrivals: (yield* list('arrival')).map(decodeArrival),
     guests: (yield* list('guest')).map(decodeGuest),
     unlogged: (yield* list('unlogged')).map(decodeGuest),
     incoming: (yield* list('incoming')).map(decodeIncoming),
     outgoing: (yield* list('outgoing')).map(decodeOutgoing),
     waiting: (yield* list('waiting')).map(decodeWaiting),
-    off: decodeOffNotes(yield* list('off')),
+    off: decodeOffRecords(yield* list('off')),
   };
 }
 
@@ -110,15 +110,15 @@ class RecoveryRun {
   readonly #storage: Storage;
   readonly #hypervisors: Hypervisors;
   readonly #records: Records;
-  readonly #fences: readonly FenceRecord[];
-  readonly #fenced: ReadonlySet<string>;
+  readonly #freezeRecords: readonly FreezeRecord[];
+  readonly #frozenGuestNames: ReadonlySet<string>;
   readonly #guests = new Map<string, RecoveredGuest>();
   readonly #arrivals: Recovery['arrivals'][number][] = [];
   readonly #incoming: Recovery['incoming'][number][] = [];
   readonly #outgoing: Recovery['outgoing'][number][] = [];
-  readonly #off: Map<string, OffNote>;
+  readonly #off: Map<string, OffRecord>;
   readonly #ends: EndReports | undefined;
-  readonly #silent: SilentGuest[] = [];
+  readonly #unresponsive: UnresponsiveGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
   constructor(storage: Storage, hypervisors: Hypervisors, records: Records, ends?: EndReports) {
@@ -127,45 +127,53 @@ class RecoveryRun {
     this.#hypervisors = hypervisors;
     this.#records = records;
     this.#off = new Map(records.off);
-    this.#fences = records.fences.filter((fence) => !this.#isStale(fence));
-    this.#fenced = new Set(this.#fences.map((fence) => fence.guestName));
+    this.#freezeRecords = records.frozenMigrations.filter(
+      (freezeRecord) => !this.#isStale(freezeRecord),
+    );
+    this.#frozenGuestNames = new Set(
+      this.#freezeRecords.map((freezeRecord) => freezeRecord.guestName),
+    );
   }
 
   *run(): Steps<Recovery> {
-    const { fences, guests, arrivals, incoming, outgoing } = this.#records;
-    for (const fence of fences)
-      if (this.#isStale(fence)) yield* this.#forget(`fence/${fence.migrationId}`);
+    const { frozenMigrations, guests, arrivals, incoming, outgoing } = this.#records;
+    for (const freezeRecord of frozenMigrations)
+      if (this.#isStale(freezeRecord)) yield* this.#forget(`fence/${freezeRecord.migrationId}`);
     for (const record of guests) yield* this.#adopt(record);
     for (const record of arrivals) yield* this.#findArrival(record);
     for (const record of incoming) yield* this.#findIncoming(record);
     for (const record of outgoing) yield* this.#findOutgoing(record);
     yield* this.#removeOrphans();
-    return this.#found();
+    return this.#buildRecovery();
   }
 
   *#adopt({ reference, epoch }: Records['guests'][number]): Steps<void> {
     const { name } = reference;
-    const found = yield* tryCall<Found>((done) => findGuest(this.#hypervisors, reference, done));
+    const found = yield* tryCall<FoundGuest>((done) =>
+      findGuest(this.#hypervisors, reference, done),
+    );
     if (!found.ok) {
-      const fence = this.#fences.find(({ guestName }) => guestName === name) ?? null;
-      return this.#isSilent({ type: 'guest', reference, epoch, fence }, found.error);
+      const freezeRecord = this.#freezeRecords.find(({ guestName }) => guestName === name) ?? null;
+      return this.#markUnresponsive({ type: 'guest', reference, epoch, freezeRecord }, found.error);
     }
     if (found.value !== null) return void this.#guests.set(name, { guest: found.value, epoch });
-    this.#faults.push(processGone(reference));
+    this.#faults.push(processGoneError(reference));
     this.#ends?.add(name, epoch, 'hostDown');
-    const note = { epoch, isEnded: true };
-    if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, note);
-    yield* call((done) => keepOffNote(this.#storage, name, this.#off.get(name) ?? note, done));
+    const offRecord = { epoch, isEnded: true };
+    if (epoch >= (this.#off.get(name)?.epoch ?? 0)) this.#off.set(name, offRecord);
+    yield* call((done) =>
+      storeOffRecord(this.#storage, name, this.#off.get(name) ?? offRecord, done),
+    );
     // The record of a VM that was frozen for switchover is removed by its recovered migration.
-    if (!this.#fenced.has(name)) yield* this.#forget(`guest/${name}`);
+    if (!this.#frozenGuestNames.has(name)) yield* this.#forget(`guest/${name}`);
   }
 
   #forget(key: string): Steps<void> {
     return call((done) => this.#storage.remove(key, done));
   }
 
-  #isSilent(silent: SilentGuest, error: DwcpError): void {
-    this.#silent.push(silent);
+  #markUnresponsive(unresponsive: UnresponsiveGuest, error: DwcpError): void {
+    this.#unresponsive.push(unresponsive);
     this.#faults.push(error);
   }
 
@@ -175,13 +183,15 @@ class RecoveryRun {
    */
   *#findArrival(record: ArrivalRecord): Steps<void> {
     const { guestName, migrationId, reference } = record;
-    const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
-    if (own !== undefined && isSameProcess(own.reference, reference)) {
+    const guestRecord = this.#records.guests.find((guest) => guest.reference.name === guestName);
+    if (guestRecord !== undefined && isSameProcess(guestRecord.reference, reference)) {
       return yield* this.#forget(`arrival/${migrationId}`);
     }
-    const found = yield* tryCall<Found>((done) => findArrival(this.#hypervisors, record, done));
+    const found = yield* tryCall<FoundGuest>((done) =>
+      findArrival(this.#hypervisors, record, done),
+    );
     if (found.ok) this.#arrivals.push({ record, guest: found.value });
-    else this.#isSilent({ type: 'arrival', reference, record }, found.error);
+    else this.#markUnresponsive({ type: 'arrival', reference, record }, found.error);
   }
 
   /**
@@ -189,14 +199,16 @@ class RecoveryRun {
    * obsolete if the VM has since fully arrived or its process is gone.
    */
   *#findIncoming(record: IncomingRecord): Steps<void> {
-    const { reference, terms } = record;
+    const { reference, terms: parameters } = record;
     const { guests, arrivals } = this.#records;
     const isWhole = [...guests, ...arrivals].some((whole) => {
       return isSameProcess(whole.reference, reference);
     });
-    const key = `incoming/${terms.migrationId}`;
+    const key = `incoming/${parameters.migrationId}`;
     if (isWhole) return yield* this.#forget(key);
-    const found = yield* tryCall<Found>((done) => findGuest(this.#hypervisors, reference, done));
+    const found = yield* tryCall<FoundGuest>((done) =>
+      findGuest(this.#hypervisors, reference, done),
+    );
     // A partly received VM that does not respond loses its record, and is then killed as an
     // orphan.
     if (!found.ok) this.#faults.push(found.error);
@@ -209,11 +221,11 @@ class RecoveryRun {
    * gone, or was already frozen for switchover (it has a `fence/` record).
    */
   *#findOutgoing(record: OutgoingRecord): Steps<void> {
-    const { reference, terms } = record;
-    const { guestName, migrationId } = terms;
+    const { reference, terms: parameters } = record;
+    const { guestName, migrationId } = parameters;
     const guest = this.#guests.get(guestName)?.guest ?? null;
     const isHere = guest !== null && isSameProcess(guest.reference, reference);
-    if (!isHere || this.#fenced.has(guestName)) {
+    if (!isHere || this.#frozenGuestNames.has(guestName)) {
       return yield* this.#forget(`outgoing/${migrationId}`);
     }
     this.#outgoing.push({ record, guest });
@@ -222,7 +234,7 @@ class RecoveryRun {
   *#removeOrphans(): Steps<void> {
     const keep = new Set(
       [
-        ...[...this.#records.guests, ...this.#records.arrivals, ...this.#fences],
+        ...[...this.#records.guests, ...this.#records.arrivals, ...this.#freezeRecords],
         ...this.#incoming.map(({ record }) => record),
       ].map(({ reference }) => reference.socketPath),
     );
@@ -234,12 +246,12 @@ class RecoveryRun {
    * Whether the record of a VM frozen for switchover outlived its migration, as on a full disk. That
    * is certain once a newer process has the VM's name, or the same one was frozen in a later epoch.
    */
-  #isStale({ guestName, reference, epoch }: FenceRecord): boolean {
-    const isLater = (other: FenceRecord): boolean =>
+  #isStale({ guestName, reference, epoch }: FreezeRecord): boolean {
+    const isLater = (other: FreezeRecord): boolean =>
       other.epoch > epoch && isSameProcess(other.reference, reference);
-    if (this.#records.fences.some(isLater)) return true;
-    const own = this.#records.guests.find((guest) => guest.reference.name === guestName);
-    return own !== undefined && !isSameProcess(own.reference, reference);
+    if (this.#records.frozenMigrations.some(isLater)) return true;
+    const guestRecord = this.#records.guests.find((guest) => guest.reference.name === guestName);
+    return guestRecord !== undefined && !isSameProcess(guestRecord.reference, reference);
   }
 
   /**
@@ -249,19 +261,19 @@ class RecoveryRun {
   #unlogged(): readonly string[] {
     const names = this.#records.unlogged.map(({ reference }) => reference);
     return names
-      .filter((noted) => {
-        const found = this.#guests.get(noted.name)?.guest.reference;
-        return found !== undefined && isSameProcess(found, noted);
+      .filter((recordedReference) => {
+        const found = this.#guests.get(recordedReference.name)?.guest.reference;
+        return found !== undefined && isSameProcess(found, recordedReference);
       })
       .map(({ name }) => name);
   }
 
-  #found(): Recovery {
-    const waiting = new Set(this.#silent.map(({ reference }) => reference.name));
-    const isSettled = ({ guestName }: FenceRecord): boolean => !waiting.has(guestName);
+  #buildRecovery(): Recovery {
+    const waiting = new Set(this.#unresponsive.map(({ reference }) => reference.name));
+    const isSettled = ({ guestName }: FreezeRecord): boolean => !waiting.has(guestName);
     return {
       guests: [...this.#guests.values()],
-      fences: this.#fences.filter(isSettled).map((record) => {
+      frozenMigrations: this.#freezeRecords.filter(isSettled).map((record) => {
         return { record, guest: this.#guests.get(record.guestName)?.guest ?? null };
       }),
       arrivals: this.#arrivals,
@@ -269,7 +281,7 @@ class RecoveryRun {
       outgoing: this.#outgoing,
       waiting: this.#records.waiting,
       off: this.#off,
-      silent: this.#silent,
+      unresponsive: this.#unresponsive,
       unlogged: new Set(this.#unlogged()),
       faults: this.#faults,
     };
@@ -280,7 +292,7 @@ function isSameProcess(one: GuestReference, other: GuestReference): boolean {
   return one.pid === other.pid && one.startTicks === other.startTicks;
 }
 
-function processGone({ name, pid }: GuestReference): DwcpError {
+function processGoneError({ name, pid }: GuestReference): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${name}" (pid ${pid}) is gone`, {
     hint: 'The VM ended while its agent was down. Check with "dwcp status" that no other host runs it, then start it again.',
   });

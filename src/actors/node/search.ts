@@ -3,18 +3,18 @@
  * running, so its name and ownership stay untouched until it responds or exits.
  */
 import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
-import type { ArrivalRecord, FenceRecord } from '../../protocols/migration/types.ts';
+import type { ArrivalRecord, FreezeRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { NodeContext } from './messages.ts';
 import type { Hypervisors } from './recovery.ts';
 
-export type SilentGuest =
+export type UnresponsiveGuest =
   | {
       readonly type: 'guest';
       readonly reference: GuestReference;
       readonly epoch: number;
       /** The record of the migration that froze the VM for switchover, if any. */
-      readonly fence: FenceRecord | null;
+      readonly freezeRecord: FreezeRecord | null;
     }
   | {
       readonly type: 'arrival';
@@ -23,15 +23,15 @@ export type SilentGuest =
     };
 
 /** Null when the guest's process is certainly gone. */
-export type Found = Guest | null;
+export type FoundGuest = Guest | null;
 
-export interface Searched {
+export interface SearchResult {
   readonly type: 'searched';
-  readonly silent: SilentGuest;
-  readonly outcome: Outcome<Found>;
+  readonly unresponsive: UnresponsiveGuest;
+  readonly outcome: Outcome<FoundGuest>;
 }
 
-const AGAIN_US = 5_000_000;
+const RETRY_INTERVAL_US = 5_000_000;
 
 export class NodeSearch {
   readonly #hypervisors: Hypervisors;
@@ -41,36 +41,43 @@ export class NodeSearch {
   constructor(
     hypervisors: Hypervisors,
     names: Map<string, number>,
-    silent: readonly SilentGuest[],
+    unresponsive: readonly UnresponsiveGuest[],
     context: NodeContext,
   ) {
     this.#hypervisors = hypervisors;
     this.#names = names;
-    for (const guest of silent) this.#later(guest, context);
+    for (const guest of unresponsive) this.#scheduleRetry(guest, context);
   }
 
-  search(silent: SilentGuest, context: NodeContext): void {
-    const done = context.completion<Found>((outcome) => ({ type: 'searched', silent, outcome }));
-    context.effect(() => findSilent(this.#hypervisors, silent, done));
+  search(unresponsive: UnresponsiveGuest, context: NodeContext): void {
+    const done = context.completion<FoundGuest>((outcome) => ({
+      type: 'searched',
+      unresponsive,
+      outcome,
+    }));
+    context.effect(() => findUnresponsive(this.#hypervisors, unresponsive, done));
   }
 
   /**
    * Handles the result of a retry. Returns undefined, and schedules another, if the VM still does
    * not respond.
    */
-  found({ silent, outcome }: Searched, context: NodeContext): Found | undefined {
+  onSearchResult(
+    { unresponsive, outcome }: SearchResult,
+    context: NodeContext,
+  ): FoundGuest | undefined {
     if (!outcome.ok) {
-      this.#later(silent, context);
+      this.#scheduleRetry(unresponsive, context);
       return undefined;
     }
-    this.#names.delete(silent.reference.name);
+    this.#names.delete(unresponsive.reference.name);
     return outcome.value;
   }
 
-  #later(silent: SilentGuest, context: NodeContext): void {
-    const { name, pid } = silent.reference;
-    const again = { type: 'searchAgain', silent } as const;
-    context.setTimer(`search ${name} ${pid}`, context.nowUs() + AGAIN_US, again);
+  #scheduleRetry(unresponsive: UnresponsiveGuest, context: NodeContext): void {
+    const { name, pid } = unresponsive.reference;
+    const retryMessage = { type: 'searchAgain', unresponsive } as const;
+    context.setTimer(`search ${name} ${pid}`, context.nowUs() + RETRY_INTERVAL_US, retryMessage);
   }
 }
 
@@ -78,24 +85,24 @@ export class NodeSearch {
 export function findGuest(
   hypervisors: Hypervisors,
   reference: GuestReference,
-  done: Completion<Found>,
+  done: Completion<FoundGuest>,
 ): void {
   const hypervisor = hypervisors.get(reference.kind);
-  if (hypervisor === undefined) return done(failed(unsupported(reference)));
+  if (hypervisor === undefined) return done(failed(unsupportedKindError(reference)));
   hypervisor.adopt(reference, done);
 }
 
-export function killSilent(
+export function killUnresponsive(
   hypervisors: Hypervisors,
   reference: GuestReference,
   done: Completion<void>,
 ): void {
   const hypervisor = hypervisors.get(reference.kind);
-  if (hypervisor === undefined) return done(failed(unsupported(reference)));
+  if (hypervisor === undefined) return done(failed(unsupportedKindError(reference)));
   hypervisor.kill(reference, done);
 }
 
-function unsupported({ name, kind }: GuestReference): DwcpError {
+function unsupportedKindError({ name, kind }: GuestReference): DwcpError {
   const what = `cannot recover "${name}": this host does not support VMs of kind ${kind}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Start the agent with the release and configuration that started this VM.',
@@ -110,23 +117,23 @@ function unsupported({ name, kind }: GuestReference): DwcpError {
 export function findArrival(
   hypervisors: Hypervisors,
   { reference, postcopy }: ArrivalRecord,
-  done: Completion<Found>,
+  done: Completion<FoundGuest>,
 ): void {
-  findGuest(hypervisors, reference, (found) => {
-    if (!found.ok || found.value === null || !postcopy) return done(found);
-    const guest = found.value;
-    runsOrIsWhole(guest, (isUsable) => {
+  findGuest(hypervisors, reference, (searchResult) => {
+    if (!searchResult.ok || searchResult.value === null || !postcopy) return done(searchResult);
+    const guest = searchResult.value;
+    checkRunningOrComplete(guest, (isUsable) => {
       if (!isUsable.ok) {
         guest.detach();
         return done(isUsable);
       }
-      if (isUsable.value) return done(found);
+      if (isUsable.value) return done(searchResult);
       guest.kill((killed) => done(killed.ok ? succeeded(null) : killed));
     });
   });
 }
 
-function runsOrIsWhole(guest: Guest, done: Completion<boolean>): void {
+function checkRunningOrComplete(guest: Guest, done: Completion<boolean>): void {
   guest.state((state) => {
     if (!state.ok) return done(state);
     if (state.value === 'running') return done(succeeded(true));
@@ -135,7 +142,11 @@ function runsOrIsWhole(guest: Guest, done: Completion<boolean>): void {
   });
 }
 
-function findSilent(hypervisors: Hypervisors, silent: SilentGuest, done: Completion<Found>): void {
-  if (silent.type === 'arrival') return findArrival(hypervisors, silent.record, done);
-  findGuest(hypervisors, silent.reference, done);
+function findUnresponsive(
+  hypervisors: Hypervisors,
+  unresponsive: UnresponsiveGuest,
+  done: Completion<FoundGuest>,
+): void {
+  if (unresponsive.type === 'arrival') return findArrival(hypervisors, unresponsive.record, done);
+  findGuest(hypervisors, unresponsive.reference, done);
 }

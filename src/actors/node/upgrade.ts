@@ -12,8 +12,8 @@ import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
  * The storage key prefixes under which releases without the replicated log recorded unfinished
  * migrations.
  */
-const UNSETTLED = ['fence', 'arrival', 'decision', 'claim'];
-const NAMED_MAX = 4;
+const UNFINISHED_MIGRATION_PREFIXES = ['fence', 'arrival', 'decision', 'claim'];
+const LISTED_KEYS_MAX = 4;
 
 /** The key of the record that marks a VM as predating the replicated log. */
 export function unloggedKey(guestName: string): string {
@@ -33,18 +33,19 @@ function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
     call((done) => storage.list(`${kind}/`, done));
   if ((yield* list('owner')).length > 0) return;
   const keys: string[] = [];
-  for (const kind of UNSETTLED) keys.push(...(yield* list(kind)).map(({ key }) => key));
-  if (keys.length > 0) throw unsettled(dataDir, keys);
+  for (const kind of UNFINISHED_MIGRATION_PREFIXES)
+    keys.push(...(yield* list(kind)).map(({ key }) => key));
+  if (keys.length > 0) throw unfinishedMigrationsError(dataDir, keys);
   // The marks are written before the cluster is bootstrapped, so after a crash this runs again.
   yield* callEach(yield* list('guest'), ({ key, value }, done) =>
     storage.put(unloggedKey(key.slice('guest/'.length)), value, done),
   );
 }
 
-function unsettled(dataDir: string, keys: readonly string[]): DwcpError {
-  const named = keys.slice(0, NAMED_MAX).join(', ');
-  const more = keys.length > NAMED_MAX ? ` and ${keys.length - NAMED_MAX} more` : '';
-  const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not finish: ${named}${more}`;
+function unfinishedMigrationsError(dataDir: string, keys: readonly string[]): DwcpError {
+  const keyList = keys.slice(0, LISTED_KEYS_MAX).join(', ');
+  const more = keys.length > LISTED_KEYS_MAX ? ` and ${keys.length - LISTED_KEYS_MAX} more` : '';
+  const what = `the data directory ${dataDir} has migrations that an earlier version of dwcp did not finish: ${keyList}${more}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Nothing was changed. Run that version on all hosts until its migrations have ended, then start this one.',
   });

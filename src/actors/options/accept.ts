@@ -12,7 +12,7 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
-import { NETWORK } from '../../hypervisors/qemu/network/settings-forms.ts';
+import { NETWORK } from '../../hypervisors/qemu/network/settings-validators.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
@@ -21,9 +21,16 @@ import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type Address, host, port } from '../../util/input/address.ts';
 import { diskChoices } from '../../util/input/disk-choices.ts';
-import { accept, type Form, list, record } from '../../util/input/form.ts';
 import { guestName, nodeId, path } from '../../util/input/name.ts';
-import { amount, either, flag, real, whole, word } from '../../util/input/number.ts';
+import {
+  byteAmount,
+  either,
+  flag,
+  integerInRange,
+  keyword,
+  numberInRange,
+} from '../../util/input/number.ts';
+import { list, record, type Validator, validateInput } from '../../util/input/validator.ts';
 import { FENCING, SHUTDOWN } from './vm-settings.ts';
 
 const KIB = 2 ** 10;
@@ -34,29 +41,29 @@ const DAY_MS = 86_400_000;
 /** The latest time that a `Date` can hold. */
 const DATE_MS_MAX = 8.64e15;
 
-type Forms<T> = { readonly [K in keyof T]-?: Form<NonNullable<T[K]>> };
+type Validators<T> = { readonly [K in keyof T]-?: Validator<NonNullable<T[K]>> };
 
-const auto = word(['auto']);
-const rate = amount('a number of 0 or more, or a rate such as 100MiB/s', {
+const auto = keyword(['auto']);
+const rate = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
   min: 0,
   max: Number.MAX_SAFE_INTEGER,
 });
 
-export const linkMode: Form<LinkMode | 'auto'> = word(['auto', ...LINK_MODES]);
+export const linkMode: Validator<LinkMode | 'auto'> = keyword(['auto', ...LINK_MODES]);
 
-export const MODE_RULES: Forms<LinkModeRules> = {
-  nearMs: real({ min: 0, max: 60_000 }),
-  farMs: real({ min: 0, max: 60_000 }),
+export const MODE_RULES: Validators<LinkModeRules> = {
+  nearMs: numberInRange({ min: 0, max: 60_000 }),
+  farMs: numberInRange({ min: 0, max: 60_000 }),
   wideBytesPerSec: rate,
-  hysteresis: real({ min: 0, max: 0.9 }),
-  confidence: real({ min: 0.5, max: 1 }),
-  samples: whole({ min: 3, max: 100 }),
-  minStayMs: whole({ min: 0, max: DAY_MS }),
-  coolDownMs: whole({ min: 0, max: DAY_MS }),
-  maxPerMinute: whole({ min: 1, max: 60 }),
+  hysteresis: numberInRange({ min: 0, max: 0.9 }),
+  confidence: numberInRange({ min: 0.5, max: 1 }),
+  samples: integerInRange({ min: 3, max: 100 }),
+  minStayMs: integerInRange({ min: 0, max: DAY_MS }),
+  coolDownMs: integerInRange({ min: 0, max: DAY_MS }),
+  maxPerMinute: integerInRange({ min: 1, max: 60 }),
 };
 
-const IDENTITY: Forms<IdentityFiles> = {
+const IDENTITY: Validators<IdentityFiles> = {
   certFile: path,
   keyFile: path,
   caFile: path,
@@ -65,84 +72,84 @@ const IDENTITY: Forms<IdentityFiles> = {
   renew: flag,
 };
 
-export const GROUP: Forms<{
+export const GROUP: Validators<{
   electionMs: number;
   consensus: 'raft' | 'pbft';
   trust: 'all' | 'none';
   quarantineAt: number;
 }> = {
-  electionMs: whole(ELECTION_MS),
-  consensus: word(['raft', 'pbft']),
-  trust: word(['all', 'none']),
-  quarantineAt: whole({ min: 0, max: 1000 }),
+  electionMs: integerInRange(ELECTION_MS),
+  consensus: keyword(['raft', 'pbft']),
+  trust: keyword(['all', 'none']),
+  quarantineAt: integerInRange({ min: 0, max: 1000 }),
 };
 
-export const HOST_LIMITS: Forms<HostLimits> = {
-  memoryBytes: amount('0, or a size such as 240GiB', { min: 0, max: Number.MAX_SAFE_INTEGER }),
-  cpus: whole({ min: 0, max: 1_000_000 }),
+export const HOST_LIMITS: Validators<HostLimits> = {
+  memoryBytes: byteAmount('0, or a size such as 240GiB', { min: 0, max: Number.MAX_SAFE_INTEGER }),
+  cpus: integerInRange({ min: 0, max: 1_000_000 }),
   uplinkBytesPerSec: rate,
   reserve: flag,
 };
 
-const MIGRATION: Forms<MigrateOptions> = {
+const MIGRATION: Validators<MigrateOptions> = {
   to: nodeId,
-  maxDowntimeMs: whole({ min: 0, max: DOWNTIME_MS_MAX }),
-  maxDowntimeCeilingMs: whole({ min: 0, max: DOWNTIME_MS_MAX }),
-  throttlePercentMax: whole({ min: 0, max: 99 }),
+  maxDowntimeMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
+  maxDowntimeCeilingMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
+  throttlePercentMax: integerInRange({ min: 0, max: 99 }),
   allowPostcopy: flag,
   maxBandwidth: rate,
-  verify: word(['after', 'strict', 'off']),
-  profile: word(TRANSFER_PROFILES),
-  disks: word(DISK_POLICIES),
+  verify: keyword(['after', 'strict', 'off']),
+  profile: keyword(TRANSFER_PROFILES),
+  disks: keyword(DISK_POLICIES),
   diskChoices,
   overwriteDisks: flag,
   hold: flag,
-  cutoverAt: whole({ min: 1, max: DATE_MS_MAX }),
-  holdIntervalMs: whole({ min: 10, max: 600_000 }),
+  cutoverAt: integerInRange({ min: 1, max: DATE_MS_MAX }),
+  holdIntervalMs: integerInRange({ min: 10, max: 600_000 }),
   sharedRam: flag,
 };
 
-const LISTEN: Forms<Address> = { host, port };
+const LISTEN: Validators<Address> = { host, port };
 
-const PEER: Forms<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
+const PEER: Validators<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
 
 /** The options that hold a single value. */
-type OneValue = Omit<StartNodeOptions, (typeof OTHERS)[number]>;
+type ScalarOptions = Omit<StartNodeOptions, (typeof COMPOUND_OPTIONS)[number]>;
 
-export const NODE_FORMS: Forms<OneValue> = {
+export const NODE_VALIDATORS: Validators<ScalarOptions> = {
   id: nodeId,
   bulkPort: port,
   dataDir: path,
   linkMode,
-  streams: either(whole({ min: 1, max: 512 }), auto),
-  threads: either(whole({ min: 1, max: 64 }), auto),
-  congestionControl: word(['auto', 'cubic', 'reno', 'bbr']),
+  streams: either(integerInRange({ min: 1, max: 512 }), auto),
+  threads: either(integerInRange({ min: 1, max: 64 }), auto),
+  congestionControl: keyword(['auto', 'cubic', 'reno', 'bbr']),
   chunkBytes: either(
-    amount('whole pages of 4KiB from 16KiB to 16MiB, such as 1MiB', {
+    byteAmount('whole pages of 4KiB from 16KiB to 16MiB, such as 1MiB', {
       min: 16 * KIB,
       max: 16 * MIB,
       multipleOf: PAGE_BYTES,
     }),
     auto,
   ),
-  transport: word(['auto', 'tcp', 'rdma']),
+  transport: keyword(['auto', 'tcp', 'rdma']),
   requireTransport: flag,
-  windowBytes: amount('a size from 1MiB to 4GiB, such as 32MiB', { min: MIB, max: 4096 * MIB }),
-  maxConcurrentMigrations: whole({ min: 1, max: 64 }),
-  resumeGraceMs: whole({ min: 0, max: RESUME_GRACE_MS_MAX }),
-  encryption: word(['on', 'off']),
-  cipher: word(CIPHERS),
+  windowBytes: byteAmount('a size from 1MiB to 4GiB, such as 32MiB', { min: MIB, max: 4096 * MIB }),
+  maxConcurrentMigrations: integerInRange({ min: 1, max: 64 }),
+  resumeGraceMs: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
+  encryption: keyword(['on', 'off']),
+  cipher: keyword(CIPHERS),
   maxBandwidth: rate,
   allowPostcopy: flag,
   migrationBandwidth: rate,
   directUnderKvm: flag,
-  memoryOvercommit: real({ min: 1, max: 100 }),
+  memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,
-  maxCpuPercent: whole({ min: 0, max: 6400 }),
+  maxCpuPercent: integerInRange({ min: 0, max: 6400 }),
 };
 
 /** The node options that are not a single scalar value, such as lists and objects. */
-const OTHERS = [
+const COMPOUND_OPTIONS = [
   'listen',
   'peers',
   'identity',
@@ -163,16 +170,16 @@ const OTHERS = [
 
 /** Throws `ERR_DWCP_USAGE`, naming the option and its allowed values. */
 export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
-  refuseMisspelt(options, OTHERS);
-  const ofOneValue = acceptAll<OneValue>('', options, NODE_FORMS, ['id', 'dataDir']);
+  refuseMisspelt(options, COMPOUND_OPTIONS);
+  const scalarOptions = acceptAll<ScalarOptions>('', options, NODE_VALIDATORS, ['id', 'dataDir']);
   const { listen, identity, peers, group, linkModeRules, placement, fencing } = options;
   const files = ['certFile', 'keyFile', 'caFile'] as const;
   return {
     ...options,
-    ...ofOneValue,
+    ...scalarOptions,
     listen: acceptAll('listen', listen, LISTEN, ['host', 'port']),
     identity: acceptAll('identity', identity, IDENTITY, files),
-    peers: acceptPeers(peers, ofOneValue.id),
+    peers: acceptPeers(peers, scalarOptions.id),
     ...(group && { group: { ...group, ...acceptAll('group', group, GROUP) } }),
     ...(placement && { placement: acceptAll('placement', placement, HOST_LIMITS) }),
     ...(options.network && { network: acceptAll('network', options.network, NETWORK) }),
@@ -183,29 +190,29 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
 }
 
 function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
-  const seen = new Set([id]);
-  return accept(list, 'peers', peers).map((said, index) => {
-    const peer = acceptAll(`peers.${index}`, said, PEER, ['id', 'host', 'port']);
-    if (seen.has(peer.id)) throw namedTwice(`peers.${index}`, peer.id);
-    seen.add(peer.id);
+  const seenIds = new Set([id]);
+  return validateInput(list, 'peers', peers).map((input, index) => {
+    const peer = acceptAll(`peers.${index}`, input, PEER, ['id', 'host', 'port']);
+    if (seenIds.has(peer.id)) throw duplicateIdError(`peers.${index}`, peer.id);
+    seenIds.add(peer.id);
     return peer;
   });
 }
 
 export function acceptGuestName(name: string): string {
-  return accept(guestName, 'the name of a VM', name);
+  return validateInput(guestName, 'the name of a VM', name);
 }
 
 /** Bytes per second; 0 is unlimited. */
 export function acceptBandwidth(bytesPerSec: number): number {
-  return accept(rate, 'maxBandwidth', bytesPerSec);
+  return validateInput(rate, 'maxBandwidth', bytesPerSec);
 }
 
 /** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
 export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
   const accepted = acceptAll('', options, MIGRATION, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
-  accept(whole({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
+  validateInput(integerInRange({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
   if (accepted.hold !== true && accepted.cutoverAt === undefined) return accepted;
   // As the host's default, post-copy is simply skipped.
   if (accepted.allowPostcopy !== true) return { ...accepted, hold: true, allowPostcopy: false };
@@ -220,33 +227,35 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
  */
 function acceptAll<T extends object>(
   at: string,
-  said: unknown,
-  forms: Forms<T>,
+  input: unknown,
+  validators: Validators<T>,
   needed: readonly (keyof T)[] = [],
 ): T {
-  const accepted: Record<string, unknown> = { ...accept(record, at || 'the options', said) };
-  refuseMisspelt(accepted, Object.keys(forms));
-  for (const [name, form] of Object.entries<Form<unknown>>(forms)) {
+  const accepted: Record<string, unknown> = {
+    ...validateInput(record, at || 'the options', input),
+  };
+  refuseMisspelt(accepted, Object.keys(validators));
+  for (const [name, validator] of Object.entries<Validator<unknown>>(validators)) {
     const value = accepted[name];
     if (value === undefined && !needed.includes(name as keyof T)) continue;
-    accepted[name] = accept(form, at === '' ? name : `${at}.${name}`, value);
+    accepted[name] = validateInput(validator, at === '' ? name : `${at}.${name}`, value);
   }
   return accepted as T;
 }
 
 /** Refuses an option name with the wrong case, which would otherwise be silently ignored. */
-function refuseMisspelt(said: object, known: readonly string[]): void {
-  for (const name of Object.keys(said)) {
-    const meant = known.find((each) => each.toLowerCase() === name.toLowerCase());
-    if (meant === undefined || meant === name) continue;
+function refuseMisspelt(input: object, knownKeys: readonly string[]): void {
+  for (const name of Object.keys(input)) {
+    const intendedName = knownKeys.find((each) => each.toLowerCase() === name.toLowerCase());
+    if (intendedName === undefined || intendedName === name) continue;
     const what = `there is no option "${name}"`;
     throw new DwcpError('ERR_DWCP_USAGE', what, {
-      hint: `Option names are case-sensitive. Write ${meant}.`,
+      hint: `Option names are case-sensitive. Write ${intendedName}.`,
     });
   }
 }
 
-function namedTwice(at: string, id: string): DwcpError {
+function duplicateIdError(at: string, id: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `${at}.id: "${id}" is named twice`, {
     hint: 'Give every node its own id, and do not list this node among its peers.',
   });

@@ -2,16 +2,16 @@
 
 import type { ShutdownSettings } from '../../ports/shutdown.ts';
 import type { FenceDevice, Fencing } from '../../ports/vms.ts';
-import type { Form } from '../../util/input/form.ts';
-import { record } from '../../util/input/form.ts';
 import { argument, nodeId } from '../../util/input/name.ts';
-import { whole, word } from '../../util/input/number.ts';
+import { integerInRange, keyword } from '../../util/input/number.ts';
+import type { Validator } from '../../util/input/validator.ts';
+import { record } from '../../util/input/validator.ts';
 
 /**
  * The fencing command must contain `@HOST@`. A command that does not name the dead host could
  * succeed without powering that host off.
  */
-const command: Form<readonly string[]> = {
+const command: Validator<readonly string[]> = {
   allowed:
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',
   read: (value) => {
@@ -22,7 +22,7 @@ const command: Form<readonly string[]> = {
   },
 };
 
-const hosts: Form<Readonly<Record<string, FenceDevice>>> = {
+const hosts: Validator<Readonly<Record<string, FenceDevice>>> = {
   allowed:
     'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }, with quotes around a value such as "1.10"',
   isSecret: true,
@@ -47,16 +47,17 @@ function isDevice(value: unknown): boolean {
   return typeof agent === 'string' && agent !== '' && Object.entries(device).every(isOption);
 }
 
-export const FENCING: { readonly [K in keyof Fencing]-?: Form<Required<Fencing>[K]> } = {
+export const FENCING: { readonly [K in keyof Fencing]-?: Validator<Required<Fencing>[K]> } = {
   command,
   hosts,
-  monitorMs: whole({ min: 0, max: 86_400_000 }),
-  afterMs: whole({ min: 0, max: 86_400_000 }),
-  timeoutMs: whole({ min: 1, max: 3_600_000 }),
-  shutdownMs: whole({ min: 0, max: 86_400_000 }),
+  monitorMs: integerInRange({ min: 0, max: 86_400_000 }),
+  afterMs: integerInRange({ min: 0, max: 86_400_000 }),
+  timeoutMs: integerInRange({ min: 1, max: 3_600_000 }),
+  shutdownMs: integerInRange({ min: 0, max: 86_400_000 }),
 };
 
-export const SHUTDOWN: { readonly [K in keyof ShutdownSettings]: Form<ShutdownSettings[K]> } = {
-  vms: word(['stop', 'migrate']),
-  timeoutMs: whole({ min: 1_000, max: 3_600_000 }),
-};
+export const SHUTDOWN: { readonly [K in keyof ShutdownSettings]: Validator<ShutdownSettings[K]> } =
+  {
+    vms: keyword(['stop', 'migrate']),
+    timeoutMs: integerInRange({ min: 1_000, max: 3_600_000 }),
+  };

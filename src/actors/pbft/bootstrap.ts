@@ -22,10 +22,10 @@ export class Bootstrap {
   /** The other replicas know this host by a key that it no longer has. */
   isKeyLost = false;
 
-  constructor(options: BootstrapOptions, own: VoterKey) {
+  constructor(options: BootstrapOptions, ownVoterKey: VoterKey) {
     this.#options = options;
-    this.#self = own.nodeId;
-    this.#voterKeys.set(own.nodeId, own);
+    this.#self = ownVoterKey.nodeId;
+    this.#voterKeys.set(ownVoterKey.nodeId, ownVoterKey);
   }
 
   /** The certified keys of all replicas, sorted by host name. Null while any is missing. */
@@ -47,12 +47,12 @@ export class Bootstrap {
     for (const voterKey of voterKeys) {
       const { group, members, problemOf } = this.#options;
       if (voterKey.group !== group || !members.includes(voterKey.nodeId)) continue;
-      const known = this.#voterKeys.get(voterKey.nodeId);
-      if (known?.publicKey === voterKey.publicKey) continue;
+      const existingKey = this.#voterKeys.get(voterKey.nodeId);
+      if (existingKey?.publicKey === voterKey.publicKey) continue;
       const problem = problemOf(voterKey);
       if (problem !== null) return problem;
       this.isKeyLost ||= voterKey.nodeId === this.#self;
-      if (known !== undefined)
+      if (existingKey !== undefined)
         return `${voterKey.nodeId} presented two different voting keys, so the cluster cannot bootstrap`;
       this.#voterKeys.set(voterKey.nodeId, voterKey);
     }

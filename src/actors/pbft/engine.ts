@@ -8,13 +8,13 @@ import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { succeeded } from '../../util/errors.ts';
 import {
   type Engine,
-  type EngineParts,
-  type EraPlace,
+  type EngineDependencies,
+  type EraMembership,
   groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
-import { keepEvidence } from './evidence.ts';
-import type { OpenedKeys, PbftParts } from './options.ts';
+import { storeEvidence } from './evidence.ts';
+import type { OpenedKeys, PbftDependencies } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
 import { pbftStatus } from './status.ts';
 
@@ -22,35 +22,39 @@ import { pbftStatus } from './status.ts';
  * PBFT's request timeout as a multiple of the configured election timeout. It is longer because it
  * must cover ordering and executing a request, not just a heartbeat.
  */
-const REQUEST_PER_ELECTION = 8;
+const REQUEST_TIMEOUT_FACTOR = 8;
 const PATH = 'replica/pbft';
 
-export const pbftEngine: Engine<{ readonly pbft: PbftParts }> = (parts, place, done) => {
-  const { host, pbft, digest } = parts;
-  const { era } = place.first.charter;
+export const pbftEngine: Engine<{ readonly pbft: PbftDependencies }> = (
+  dependencies,
+  place,
+  done,
+) => {
+  const { host, pbft, digest } = dependencies;
+  const { era } = place.first.eraVoting;
   pbft.openKeys(groupOf(place.initialVoters, digest), (keys) => {
     if (!keys.ok) return done(keys);
     const { publicKey } = keys.value.keyring.own;
-    const isInside =
+    const isMember =
       era.number === 1
         ? place.initialVoters.includes(host)
         : era.voterKeys.some(
             (voterKey) => voterKey.nodeId === host && voterKey.publicKey === publicKey,
           );
-    if (!isInside) return done(succeeded(outside(parts, place)));
+    if (!isMember) return done(succeeded(statusOnlyEngine(dependencies, place)));
     pbft.openLog(era.number, (log) => {
-      done(log.ok ? succeeded(inside(parts, place, keys.value, log.value)) : log);
+      done(log.ok ? succeeded(memberEngine(dependencies, place, keys.value, log.value)) : log);
     });
   });
 };
 
-function inside(
-  { host, digest, storage }: EngineParts,
-  { initialVoters, first }: EraPlace,
+function memberEngine(
+  { host, digest, storage }: EngineDependencies,
+  { initialVoters, first }: EraMembership,
   { tampered, ...keys }: OpenedKeys,
   log: OpenedPbftLog,
 ): OpenedEngine {
-  const { era } = first.charter;
+  const { era } = first.eraVoting;
   return {
     number: first.hosts.numberOf(host),
     isOfNamesake: () => false,
@@ -72,15 +76,15 @@ function inside(
         self: host,
         members: first.hosts.voters(),
         application: new AuthorCheck(applied.machine),
-        timing: { requestUs: electionMs * 1000 * REQUEST_PER_ELECTION },
+        timing: { requestUs: electionMs * 1000 * REQUEST_TIMEOUT_FACTOR },
         log,
         digest,
         report,
-        onEvidence: (evidence) => keepEvidence(storage, evidence, () => onConviction(evidence)),
+        onEvidence: (evidence) => storeEvidence(storage, evidence, () => onConviction(evidence)),
         onSuspicion,
         onHalt,
-        send: (peer, said) => {
-          for (const body of tampered(peer, said)) send(peer, { from: PATH, to: PATH, body });
+        send: (peer, message) => {
+          for (const body of tampered(peer, message)) send(peer, { from: PATH, to: PATH, body });
         },
       }),
   };
@@ -90,9 +94,9 @@ function inside(
  * A stand-in engine that only reports a status. It is used when the cluster does not know this
  * host's voting key, because the host is new, lost its key, or was removed.
  */
-function outside(
-  { host, digest }: EngineParts,
-  { initialVoters, first, namesake }: EraPlace,
+function statusOnlyEngine(
+  { host, digest }: EngineDependencies,
+  { initialVoters, first, namesake }: EraMembership,
 ): OpenedEngine {
   const status = pbftStatus({
     group: groupOf(initialVoters, digest),
@@ -102,7 +106,7 @@ function outside(
     missing: [],
     waiting: { count: 0, bytes: 0 },
     isOutside: true,
-    haltedBy: null,
+    haltReason: null,
   });
   return {
     number: null,

@@ -6,7 +6,7 @@ import { checkVoterKey } from '../../identity/voter-key.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
-import { judge } from '../../protocols/pbft/evidence/evidence.ts';
+import { evaluateProof } from '../../protocols/pbft/evidence/evidence.ts';
 import { decodeStatement } from '../../protocols/pbft/statement.ts';
 import type { Body, Domain, Signed } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';
@@ -17,7 +17,7 @@ import { publicKeysOf } from './keyring.ts';
 import type { Evidence, Genesis } from './options.ts';
 
 const FORMAT = 'dwcp-evidence-1';
-export const EVIDENCE_FOLDER = 'evidence/';
+export const EVIDENCE_DIRECTORY = 'evidence/';
 
 export interface EvidenceDocument {
   readonly format: typeof FORMAT;
@@ -73,10 +73,10 @@ export function evidenceDocument({ genesis, accused, offence, proof }: Evidence)
 }
 
 /** Stores proof that a host is faulty, with one record per host and offence. */
-export function keepEvidence(storage: Storage, evidence: Evidence, done: Completion<void>): void {
+export function storeEvidence(storage: Storage, evidence: Evidence, done: Completion<void>): void {
   const { accused, offence } = evidence;
   const text = JSON.stringify(evidenceDocument(evidence));
-  const key = `${EVIDENCE_FOLDER}${accused}.${offence.replaceAll(' ', '-')}`;
+  const key = `${EVIDENCE_DIRECTORY}${accused}.${offence.replaceAll(' ', '-')}`;
   storage.put(key, new TextEncoder().encode(text), done);
 }
 
@@ -88,10 +88,10 @@ export function readConvictions(
   storage: Storage,
   done: Completion<readonly Pick<Evidence, 'accused' | 'offence'>[]>,
 ): void {
-  storage.list(EVIDENCE_FOLDER, (listed) => {
-    if (!listed.ok) return done(listed);
-    const convictions = listed.value.map(({ key }) => ({
-      accused: key.slice(EVIDENCE_FOLDER.length, key.lastIndexOf('.')),
+  storage.list(EVIDENCE_DIRECTORY, (listing) => {
+    if (!listing.ok) return done(listing);
+    const convictions = listing.value.map(({ key }) => ({
+      accused: key.slice(EVIDENCE_DIRECTORY.length, key.lastIndexOf('.')),
       offence: key.slice(key.lastIndexOf('.') + 1).replaceAll('-', ' '),
     }));
     done(succeeded(convictions));
@@ -114,10 +114,10 @@ export function checkEvidence(text: string, authorityPem: string): Verdict {
   for (const voterKey of initialVoters) checkVoterKey(voterKey, authorityPem);
   const names = initialVoters.map(({ nodeId }) => nodeId);
   if (names.some((name, at) => at > 0 && name <= (names[at - 1] ?? ''))) {
-    throw worthless('its voters are not sorted by name');
+    throw invalidEvidenceError('its voters are not sorted by name');
   }
   const publicKeys = publicKeysOf(initialVoters);
-  const conviction = judge(
+  const conviction = evaluateProof(
     {
       domain: domainOf(genesis),
       members: initialVoters.length,
@@ -126,11 +126,12 @@ export function checkEvidence(text: string, authorityPem: string): Verdict {
       nullDigest: sha256Hex(NULL_BATCH),
       isSigned: (check) => isSignedBy(publicKeys, check),
     },
-    proof.map(signedOf),
+    proof.map(decodeSigned),
   );
-  if (conviction === null) throw worthless('its statements do not prove any host faulty');
+  if (conviction === null)
+    throw invalidEvidenceError('its statements do not prove any host faulty');
   if (names[conviction.accused - 1] !== accused || conviction.offence !== offence) {
-    throw worthless(
+    throw invalidEvidenceError(
       `it proves "${conviction.offence}" by ${names[conviction.accused - 1]}, not the offence that it claims`,
     );
   }
@@ -141,7 +142,7 @@ export function parseEvidence(text: string): EvidenceDocument {
   try {
     return evidenceSchema.parse(JSON.parse(text));
   } catch (cause) {
-    throw worthless('it is not in the format that "dwcp evidence show" prints', cause);
+    throw invalidEvidenceError('it is not in the format that "dwcp evidence show" prints', cause);
   }
 }
 
@@ -149,7 +150,7 @@ function domainOf(genesis: Genesis): Domain {
   return { group: genesisDigest(sha256Hex, genesis), epoch: genesis.era };
 }
 
-function signedOf({ statement, signature }: EvidenceDocument['proof'][number]): Signed {
+function decodeSigned({ statement, signature }: EvidenceDocument['proof'][number]): Signed {
   return {
     statement: new Uint8Array(Buffer.from(statement, 'base64')),
     signature: new Uint8Array(Buffer.from(signature, 'base64')),
@@ -163,7 +164,7 @@ function describe(body: Body | null): string {
   return `${body.type} view ${view} sequence ${sequence} digest ${digest.slice(0, 16)}`;
 }
 
-function worthless(why: string, cause?: unknown): DwcpError {
+function invalidEvidenceError(why: string, cause?: unknown): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
     `this evidence file, which should show that a cluster host misbehaved, proves nothing: ${why}`,

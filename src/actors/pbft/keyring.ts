@@ -11,7 +11,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { ed25519, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
 const KEY = 'voter/key';
@@ -33,12 +33,12 @@ export async function openKeyring(
   identity: NodeIdentity,
   group: string,
 ): Promise<OpenedKeyring> {
-  const records = await promised<readonly { key: string; value: Uint8Array }[]>((done) =>
+  const records = await toPromise<readonly { key: string; value: Uint8Array }[]>((done) =>
     storage.list('voter/', done),
   );
   const texts = new Map(records.map(({ key, value }) => [key, new TextDecoder().decode(value)]));
   const put = (key: string, text: string): Promise<void> =>
-    promised<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
+    toPromise<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
   const bootCount = Number(texts.get(BOOT_COUNT_KEY) ?? 0) + 1;
   const initialVoters = JSON.parse(texts.get(INITIAL_VOTERS) ?? 'null') as
     | readonly VoterKey[]
@@ -53,17 +53,18 @@ export async function openKeyring(
   // Reuse the stored signature on this host's voting key. Signing the key again would give
   // different bytes, and hosts' proposals for a cluster change match only if their signed keys are
   // identical.
-  const kept = JSON.parse(texts.get(OWN_KEY) ?? 'null') as VoterKey | null;
+  const storedVoterKey = JSON.parse(texts.get(OWN_KEY) ?? 'null') as VoterKey | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =
-    kept?.certificatePem === identity.certificatePem && kept.publicKey === publicKey;
-  const own = isCurrent ? kept : issueVoterKey(identity, group, publicKey);
-  if (!isCurrent) await put(OWN_KEY, JSON.stringify(own));
-  const keyring = keyringOf({ storage, identity, own, initialVoters, privateKey });
+    storedVoterKey?.certificatePem === identity.certificatePem &&
+    storedVoterKey.publicKey === publicKey;
+  const ownVoterKey = isCurrent ? storedVoterKey : issueVoterKey(identity, group, publicKey);
+  if (!isCurrent) await put(OWN_KEY, JSON.stringify(ownVoterKey));
+  const keyring = keyringOf({ storage, identity, own: ownVoterKey, initialVoters, privateKey });
   return { keyring, privateKey, bootCount };
 }
 
-interface KeyringParts {
+interface KeyringDependencies {
   readonly storage: Storage;
   readonly identity: NodeIdentity;
   readonly own: VoterKey;
@@ -71,7 +72,13 @@ interface KeyringParts {
   readonly privateKey: KeyObject;
 }
 
-function keyringOf({ storage, identity, own, initialVoters, privateKey }: KeyringParts): Keyring {
+function keyringOf({
+  storage,
+  identity,
+  own: ownVoterKey,
+  initialVoters,
+  privateKey,
+}: KeyringDependencies): Keyring {
   const problemOf = (voterKey: VoterKey): string | null => {
     if (new TextEncoder().encode(JSON.stringify(voterKey)).length > VOTER_KEY_BYTES_MAX)
       return 'a voting key is too large';
@@ -83,19 +90,19 @@ function keyringOf({ storage, identity, own, initialVoters, privateKey }: Keyrin
       throw error;
     }
   };
-  let known = initialVoters;
+  let knownVoters = initialVoters;
   return {
-    own,
+    own: ownVoterKey,
     get initialVoters() {
-      return known;
+      return knownVoters;
     },
     problemOf,
-    sign: (statement) => ({ voterKey: own, signature: sign(null, statement, privateKey) }),
+    sign: (statement) => ({ voterKey: ownVoterKey, signature: sign(null, statement, privateKey) }),
     isSigned: (statement, { voterKey, signature }) =>
       problemOf(voterKey) === null &&
       isSignedBy(publicKeysOf([voterKey]), { member: 1, statement, signature }),
     bootstrap: (voterKeys, done) => {
-      known = voterKeys;
+      knownVoters = voterKeys;
       storage.put(INITIAL_VOTERS, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
     },
     signatures: (voterKeys) => ed25519({ privateKey, publicKeys: publicKeysOf(voterKeys) }),

@@ -6,9 +6,9 @@ import type { Storage } from '../../ports/storage.ts';
 import { openPbftLogOfEra } from '../../storage/pbft-log/open.ts';
 import { complete } from '../../util/promised.ts';
 import { openKeyring } from './keyring.ts';
-import type { OpenedKeys, PbftParts } from './options.ts';
+import type { OpenedKeys, PbftDependencies } from './options.ts';
 
-export interface PbftPlace {
+export interface PbftResources {
   readonly disk: Disk;
   readonly storage: Storage;
   readonly identity: NodeIdentity;
@@ -21,7 +21,10 @@ export type Tamper = (privateKey: KeyObject) => OpenedKeys['tampered'];
  * Returns the functions that open PBFT's keys and logs. Nothing is read or written until they are
  * called, so a Raft cluster generates no keys.
  */
-export function pbftParts({ disk, storage, identity }: PbftPlace, tamper?: Tamper): PbftParts {
+export function createPbftDependencies(
+  { disk, storage, identity }: PbftResources,
+  tamper?: Tamper,
+): PbftDependencies {
   let keys: Promise<OpenedKeys> | null = null;
   const open = async (group: string): Promise<OpenedKeys> => {
     const { privateKey, ...opened } = await openKeyring(storage, identity, group);

@@ -43,7 +43,7 @@ export interface PbftReplicaOptions {
 }
 
 /** The dependencies needed to run PBFT or to switch to it. */
-export interface PbftParts {
+export interface PbftDependencies {
   /**
    * Loads this host's voting keys, generating them for `group` on first use of the data directory.
    * Every later call returns the same keys.

@@ -59,7 +59,7 @@ export class PbftProposals {
     return commands;
   }
 
-  answered(requestId: number, answer: Uint8Array): void {
+  onAnswer(requestId: number, answer: Uint8Array): void {
     this.#take(requestId)?.done(succeeded(answer));
   }
 

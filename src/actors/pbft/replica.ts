@@ -17,15 +17,20 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import {
-  noQuorum,
+  noQuorumError,
   type ReplicaCommand,
   type ReplicaStatus,
-  replicaStopped,
+  replicaStoppedError,
 } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { refuseRequests } from '../host/unread.ts';
 import { Bootstrap, decodeVoterKeys, encodeVoterKeys, genesisDigest } from './bootstrap.ts';
-import { diskFailed, noHandOver, stuck, wentBack } from './errors.ts';
+import {
+  clusterStuckError,
+  directoryRolledBackError,
+  diskFailedError,
+  noLeadershipTransferError,
+} from './errors.ts';
 import type { PbftReplicaMessage } from './messages.ts';
 import type { Genesis, PbftReplicaOptions } from './options.ts';
 import { PbftProposals } from './proposals.ts';
@@ -33,7 +38,10 @@ import { pbftStatus } from './status.ts';
 import { decodeMessage, encodeMessage } from './wire.ts';
 
 type Context = ActorContext<PbftReplicaMessage>;
-type Told<T extends PbftReplicaMessage['type']> = Extract<PbftReplicaMessage, { readonly type: T }>;
+type MessageOf<T extends PbftReplicaMessage['type']> = Extract<
+  PbftReplicaMessage,
+  { readonly type: T }
+>;
 
 const MAILBOX_LIMIT = 16_384;
 /**
@@ -63,11 +71,11 @@ export function pbftActor(
       return replica;
     },
     onStop: (replica) => replica.close(),
-    onUnread: refuseRequests(() => replicaStopped(options.group)),
+    onUnread: refuseRequests(() => replicaStoppedError(options.group)),
   };
 }
 
-interface Running {
+interface RunningPbft {
   readonly pbft: Pbft;
   readonly genesis: Genesis;
   readonly signatures: Signatures;
@@ -83,13 +91,13 @@ class PbftReplica {
   readonly #bootstrap: Bootstrap;
   readonly #proposals: PbftProposals;
   readonly #refused = new Set<string>();
-  #running: Running | null = null;
+  #running: RunningPbft | null = null;
   #isBootstrapped = false;
   #isWatching = false;
   #isFlushing = false;
   /** Caches the last encoding, so that a broadcast is encoded only once. */
   #sent: { readonly message: Message; readonly body: Uint8Array } | null = null;
-  #haltedBy: DwcpError | null = null;
+  #haltError: DwcpError | null = null;
 
   constructor(options: PbftReplicaOptions, context: Context) {
     const { group, members, keyring, era } = options;
@@ -115,35 +123,35 @@ class PbftReplica {
       case 'read':
         return this.#read(message, context);
       case 'transferLeadership':
-        return message.done(failed(noHandOver()));
+        return message.done(failed(noLeadershipTransferError()));
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
         return this.#linkUp(message.peer, context);
       case 'linkDown':
         this.#linked.delete(message.peer);
-        return this.#tellStatus();
+        return this.#reportStatus();
       case 'envelope':
         return this.#onEnvelope(message, context);
       case 'timer':
         return this.#onTimer(message.id, context);
       case 'input':
-        return this.#answered(message.input, context);
+        return this.#onInputReady(message.input, context);
       case 'flush':
         return this.#flush(context);
       case 'bootstrapped':
-        return this.#bootstrapped(message.outcome, context);
+        return this.#onBootstrapped(message.outcome, context);
     }
   }
 
   close(): void {
-    this.#proposals.close(replicaStopped(this.#options.group));
+    this.#proposals.close(replicaStoppedError(this.#options.group));
   }
 
   // ---- bootstrap --------------------------------------------------------------------------------
 
   #introduce(context: Context): void {
-    this.#tellStatus();
+    this.#reportStatus();
     const voterKeys = this.#bootstrap.encode();
     for (const host of this.#hosts) {
       if (host !== this.#options.self) this.#options.send(host, voterKeys);
@@ -173,9 +181,9 @@ class PbftReplica {
     this.#options.keyring.bootstrap(initialVoters, done);
   }
 
-  #bootstrapped(outcome: Outcome<void>, context: Context): void {
+  #onBootstrapped(outcome: Outcome<void>, context: Context): void {
     const { initialVoters } = this.#bootstrap;
-    if (!outcome.ok) return this.#halted(diskFailed(outcome.error.message));
+    if (!outcome.ok) return this.#onHalted(diskFailedError(outcome.error.message));
     assert(initialVoters !== null, 'the persisted initial voters are known');
     context.cancelTimer('introduce');
     // Send all initial voters' public keys once more, because a peer may still be missing one.
@@ -216,17 +224,17 @@ class PbftReplica {
     this.#step({ type: 'start' }, context);
     this.#flush(context);
     this.#options.onApplied?.(pbft.status().executed);
-    this.#tellStatus();
+    this.#reportStatus();
   }
 
   // ---- from this host -----------------------------------------------------------------------------
 
   #propose(
     command: Uint8Array,
-    { timeoutMs, done }: Pick<Told<'propose'>, 'timeoutMs' | 'done'>,
+    { timeoutMs, done }: Pick<MessageOf<'propose'>, 'timeoutMs' | 'done'>,
     context: Context,
   ): void {
-    if (this.#haltedBy !== null) return done(failed(this.#haltedBy));
+    if (this.#haltError !== null) return done(failed(this.#haltError));
     const nowUs = context.nowUs();
     const deadlineUs = timeoutMs === null ? null : nowUs + Math.ceil(timeoutMs * 1000);
     const queued = this.#running?.pbft.status().waiting ?? 0;
@@ -248,7 +256,7 @@ class PbftReplica {
    * Serves a read. For a linearizable read, it proposes an empty command and waits for it to
    * execute, which proves that all earlier writes have executed here too.
    */
-  #read({ guarantee, timeoutMs, done }: Told<'read'>, context: Context): void {
+  #read({ guarantee, timeoutMs, done }: MessageOf<'read'>, context: Context): void {
     const index = (): number => this.#running?.pbft.status().executed ?? 0;
     if (guarantee.kind === 'stale') {
       return done(succeeded({ index: index(), guarantee: 'stale' }));
@@ -265,13 +273,13 @@ class PbftReplica {
     context.setTimer('patience', context.nowUs() + TIMEOUT_US, message);
   }
 
-  #onTimer(id: Told<'timer'>['id'], context: Context): void {
+  #onTimer(id: MessageOf<'timer'>['id'], context: Context): void {
     if (id === 'introduce') return this.#running === null ? this.#introduce(context) : undefined;
     if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
     this.#isWatching = false;
     const why = this.#running?.pbft.status().stuck ?? null;
     this.#proposals.expire(context.nowUs(), () =>
-      why === null ? noQuorum(this.#status()) : stuck(why),
+      why === null ? noQuorumError(this.#status()) : clusterStuckError(why),
     );
     if (this.#proposals.hasDeadline) this.#watchDeadlines(context);
   }
@@ -282,12 +290,12 @@ class PbftReplica {
     const member = this.#ids.get(peer);
     if (member === undefined) return;
     this.#linked.add(peer);
-    this.#tellStatus();
+    this.#reportStatus();
     if (this.#running !== null) return this.#step({ type: 'linkUp', member }, context);
     this.#options.send(peer, this.#bootstrap.encode());
   }
 
-  #onEnvelope({ peer, envelope }: Told<'envelope'>, context: Context): void {
+  #onEnvelope({ peer, envelope }: MessageOf<'envelope'>, context: Context): void {
     const from = this.#ids.get(peer);
     const bytes = envelope.body ?? new Uint8Array();
     if (from === undefined) return this.#refuse(peer, 'its sender is not a member of the cluster');
@@ -313,38 +321,38 @@ class PbftReplica {
 
   #step(input: Input, context: Context): void {
     const { pbft } = this.#running ?? {};
-    if (pbft === undefined || this.#haltedBy !== null) return;
+    if (pbft === undefined || this.#haltError !== null) return;
     const before = pbft.status();
     for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
     const { executed, workingView, stuck: why } = pbft.status();
-    if (why !== null && before.stuck === null) this.#gotStuck(stuck(why));
-    if (workingView !== before.workingView || why !== before.stuck) this.#tellStatus();
+    if (why !== null && before.stuck === null) this.#onStuck(clusterStuckError(why));
+    if (workingView !== before.workingView || why !== before.stuck) this.#reportStatus();
     if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 
   #begin(effect: Effect, context: Context): void {
     const { group, log, report } = this.#options;
-    const { signatures } = this.#running as Running;
+    const { signatures } = this.#running as RunningPbft;
     switch (effect.type) {
       case 'sign': {
         const { id, statement } = effect;
-        const done = answerTo<Uint8Array>(context, (signature) => {
+        const done = inputCompletion<Uint8Array>(context, (signature) => {
           return { type: 'signed', id, signature };
         });
         return signatures.sign(statement, done);
       }
       case 'verify': {
         const { id, checks } = effect;
-        const done = answerTo<readonly boolean[]>(context, (valid) => {
+        const done = inputCompletion<readonly boolean[]>(context, (valid) => {
           return { type: 'verified', id, valid };
         });
         return signatures.verify(checks, done);
       }
       case 'persist': {
         const { token, records, replaces } = effect;
-        const done = answerTo<void>(context, () => ({ type: 'persisted', token }));
+        const done = inputCompletion<void>(context, () => ({ type: 'persisted', token }));
         return log.log.write(records, replaces, done);
       }
       case 'send':
@@ -354,24 +362,28 @@ class PbftReplica {
       case 'cancelTimer':
         return context.cancelTimer(effect.id);
       case 'answered':
-        return this.#proposals.answered(effect.requestId, effect.answer);
+        return this.#proposals.onAnswer(effect.requestId, effect.answer);
       case 'executed':
         return;
       case 'viewChanged': {
         const { view, reason } = effect;
         report?.({ group, view, reason }, 'the view changed');
-        return this.#tellStatus();
+        return this.#reportStatus();
       }
       case 'suspected':
         return this.#options.onSuspicion?.(this.#hostOf(effect.member), effect.reason);
       case 'convicted':
-        return this.#convicted(effect.conviction);
+        return this.#onConviction(effect.conviction);
       case 'halted':
-        return this.#halted(diskFailed(effect.reason));
+        return this.#onHalted(diskFailedError(effect.reason));
       case 'forgot': {
-        const error = wentBack(this.#options.self, this.#hostOf(effect.witness), effect.what);
+        const error = directoryRolledBackError(
+          this.#options.self,
+          this.#hostOf(effect.reporter),
+          effect.what,
+        );
         this.#options.onHalt?.(error);
-        return this.#halted(error);
+        return this.#onHalted(error);
       }
     }
   }
@@ -383,7 +395,7 @@ class PbftReplica {
     if (this.#sent.body.length <= BODY_BYTES_MAX) send(this.#hostOf(to), this.#sent.body);
   }
 
-  #answered(input: Outcome<Input>, context: Context): void {
+  #onInputReady(input: Outcome<Input>, context: Context): void {
     if (input.ok) return this.#step(input.value, context);
     this.#step({ type: 'persistFailed', reason: input.error.message }, context);
   }
@@ -392,15 +404,15 @@ class PbftReplica {
    * Handles a cluster that can make no progress: fails the proposals that have a timeout. Those
    * without one keep waiting, because a VM frozen for switchover must learn the log's decision.
    */
-  #gotStuck(error: DwcpError): void {
+  #onStuck(error: DwcpError): void {
     const { group, report } = this.#options;
     report?.({ group, code: error.code }, error.message);
     this.#proposals.expire(Number.POSITIVE_INFINITY, () => error);
   }
 
-  #convicted({ accused, offence, proof }: Conviction): void {
+  #onConviction({ accused, offence, proof }: Conviction): void {
     const { group, report, onEvidence } = this.#options;
-    const { genesis } = this.#running as Running;
+    const { genesis } = this.#running as RunningPbft;
     const name = this.#hostOf(accused);
     report?.({ group, accused: name, offence }, 'signed evidence proves that a host is faulty');
     onEvidence?.({ genesis, accused: name, offence, proof });
@@ -423,22 +435,22 @@ class PbftReplica {
           ? this.#bootstrap.missing
           : this.#voters.filter((host) => host !== self && !this.#linked.has(host)),
       isOutside: this.#bootstrap.isKeyLost,
-      haltedBy: this.#haltedBy?.message ?? null,
+      haltReason: this.#haltError?.message ?? null,
     });
   }
 
-  #tellStatus(): void {
+  #reportStatus(): void {
     this.#options.onStatus?.(this.#status());
   }
 
-  #halted(error: DwcpError): void {
-    this.#haltedBy = error;
+  #onHalted(error: DwcpError): void {
+    this.#haltError = error;
     this.#proposals.close(error);
-    this.#tellStatus();
+    this.#reportStatus();
   }
 }
 
-function answerTo<T>(context: Context, toInput: (value: T) => Input): Completion<T> {
+function inputCompletion<T>(context: Context, toInput: (value: T) => Input): Completion<T> {
   return context.completion<T>((outcome) => ({
     type: 'input',
     input: outcome.ok ? succeeded(toInput(outcome.value)) : outcome,

@@ -2,20 +2,27 @@
 import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { sha256Hex } from '../../system/sha256.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { type StandaloneMember, type StandaloneOptions, startStandalone } from '../standalone.ts';
-import { keepEvidence } from './evidence.ts';
+import { storeEvidence } from './evidence.ts';
 import { refuseOtherGroup } from './keyring.ts';
-import { pbftParts, type Tamper } from './open.ts';
+import { createPbftDependencies, type Tamper } from './open.ts';
 import type { OpenedKeys, PbftReplicaOptions } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
 import { tooFewVoters } from './status.ts';
 
-type Passed = 'group' | 'application' | 'timing' | 'limits' | 'onStatus' | 'onApplied' | 'report';
+type ForwardedOption =
+  | 'group'
+  | 'application'
+  | 'timing'
+  | 'limits'
+  | 'onStatus'
+  | 'onApplied'
+  | 'report';
 
 export interface StartPbftOptions
   extends StandaloneOptions,
-    Pick<PbftReplicaOptions, Passed | 'onEvidence'> {
+    Pick<PbftReplicaOptions, ForwardedOption | 'onEvidence'> {
   /** A hook that makes the replica Byzantine, for demonstrations. */
   readonly tamper?: Tamper;
 }
@@ -26,9 +33,9 @@ export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> 
     const refusal = tooFewVoters(members);
     if (refusal !== null) throw refusal;
     const storage = new DiskStorage(disk);
-    const { openKeys, openLog } = pbftParts({ disk, storage, identity }, tamper);
-    const log = await promised<OpenedPbftLog>((done) => openLog(1, done));
-    const { tampered, ...keys } = await promised<OpenedKeys>((done) => openKeys(group, done));
+    const { openKeys, openLog } = createPbftDependencies({ disk, storage, identity }, tamper);
+    const log = await toPromise<OpenedPbftLog>((done) => openLog(1, done));
+    const { tampered, ...keys } = await toPromise<OpenedKeys>((done) => openKeys(group, done));
     refuseOtherGroup(keys.keyring, group, [...members].sort());
     return spawnPbftReplica(host, {
       ...options,
@@ -38,11 +45,11 @@ export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> 
       members,
       digest: sha256Hex,
       onEvidence: (evidence) => {
-        keepEvidence(storage, evidence, () => {});
+        storeEvidence(storage, evidence, () => {});
         options.onEvidence?.(evidence);
       },
-      send: (peer, said) => {
-        for (const body of tampered(peer, said)) {
+      send: (peer, message) => {
+        for (const body of tampered(peer, message)) {
           links.send(peer, { from: 'replica', to: 'replica', body });
         }
       },

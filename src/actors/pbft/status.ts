@@ -10,7 +10,7 @@ import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
-export interface PbftStatusParts {
+export interface PbftStatusDependencies {
   readonly group: string;
   readonly self: string;
   readonly voters: readonly string[];
@@ -21,12 +21,12 @@ export interface PbftStatusParts {
   readonly waiting: { readonly count: number; readonly bytes: number };
   /** The cluster does not know this host's current voting key. */
   readonly isOutside: boolean;
-  readonly haltedBy: string | null;
+  readonly haltReason: string | null;
 }
 
-export function pbftStatus(parts: PbftStatusParts): ReplicaStatus {
-  const { group, self, voters, status, missing, haltedBy, waiting } = parts;
-  const problem = haltedBy ?? problemOf(parts);
+export function pbftStatus(dependencies: PbftStatusDependencies): ReplicaStatus {
+  const { group, self, voters, status, missing, haltReason, waiting } = dependencies;
+  const problem = haltReason ?? problemOf(dependencies);
   const term = status?.workingView ?? status?.view ?? 0;
   const leader = problem === null ? (voters[primaryOf(term, voters.length) - 1] ?? null) : null;
   const applied = status?.executed ?? 0;
@@ -35,7 +35,7 @@ export function pbftStatus(parts: PbftStatusParts): ReplicaStatus {
     self,
     voters,
     leader,
-    phase: haltedBy !== null ? 'halted' : status === null ? 'loading' : 'running',
+    phase: haltReason !== null ? 'halted' : status === null ? 'loading' : 'running',
     role: leader === self ? 'leader' : 'follower',
     term,
     missing,
@@ -47,14 +47,20 @@ export function pbftStatus(parts: PbftStatusParts): ReplicaStatus {
   };
 }
 
-function problemOf({ self, voters, status, missing, isOutside }: PbftStatusParts): string | null {
+function problemOf({
+  self,
+  voters,
+  status,
+  missing,
+  isOutside,
+}: PbftStatusDependencies): string | null {
   if (isOutside)
     return `the cluster does not know this host's voting key: run "dwcp group add ${self}" on its voters`;
-  const silent = `${missing.join(', ')} unreachable`;
-  if (status === null) return `the cluster is bootstrapping: ${silent}`;
+  const unreachableText = `${missing.join(', ')} unreachable`;
+  if (status === null) return `the cluster is bootstrapping: ${unreachableText}`;
   const quorum = quorumOf(voters.length);
   if (voters.length - missing.length < quorum)
-    return `no quorum: ${silent}, and ${quorum} of ${voters.length} hosts must agree`;
+    return `no quorum: ${unreachableText}, and ${quorum} of ${voters.length} hosts must agree`;
   if (status.isRecollecting)
     return 'this host has restarted, and is checking its last votes with the other voters';
   if (status.stuck !== null) return `${GROUP_IS_STUCK}: ${status.stuck}`;

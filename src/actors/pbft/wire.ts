@@ -6,7 +6,7 @@ import {
   isNumber,
   signedFromWire,
 } from '../../protocols/pbft/statement.ts';
-import type { Message, Said, ViewStatus } from '../../protocols/pbft/types.ts';
+import type { Message, StatementMessage, ViewStatus } from '../../protocols/pbft/types.ts';
 
 const DIGEST = /^[0-9a-f]{64}$/;
 
@@ -18,8 +18,8 @@ function toWire(message: Message): dwcp.IPbftMessage {
   switch (message.type) {
     case 'said': {
       const { signed, batch, proposalSignature } = message;
-      const beside = proposalSignature === null ? {} : { proposalSignature };
-      return { said: { signed, ...(batch === null ? {} : { batch }), ...beside } };
+      const signatureFields = proposalSignature === null ? {} : { proposalSignature };
+      return { said: { signed, ...(batch === null ? {} : { batch }), ...signatureFields } };
     }
     case 'status': {
       const { view, active, stable, executed } = message;
@@ -54,8 +54,8 @@ export function decodeMessage(group: string, bytes: Uint8Array): Message | null 
 }
 
 function fromWire(wire: dwcp.PbftMessage): Message | null {
-  const { said, status, committed, stable, fetch, batch, chunk } = wire;
-  if (said) return saidFromWire(said);
+  const { said: message, status, committed, stable, fetch, batch, chunk } = wire;
+  if (message) return statementMessageFromWire(message);
   if (status) return viewStatusFromWire(status);
   if (wire.recollect) return { type: 'recollect' };
   if (wire.reminder) return { type: 'reminder', word: signedFromWire(wire.reminder.word) };
@@ -80,7 +80,7 @@ function fetchFromWire(wire: dwcp.IPbftFetch): Message | null {
   return isDigest(digest) ? { type: 'fetch', what, digest } : null;
 }
 
-function saidFromWire(wire: dwcp.IPbftSaid): Said | null {
+function statementMessageFromWire(wire: dwcp.IPbftSaid): StatementMessage | null {
   const signed = signedFromWire(wire.signed);
   const { proposalSignature } = wire;
   if (signed === null) return null;

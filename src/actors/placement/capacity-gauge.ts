@@ -7,30 +7,36 @@ import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostCapacity } from './own-facts.ts';
 
-type Reading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
+type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
-const LASTS_US = 2_000_000;
+const READING_TTL_US = 2_000_000;
 /**
  * How long a measurement stays cached during a migration. This can be long, because a migration
  * changes the VMs' memory and the free memory, but hardly their sum, which is what is cached.
  */
-const LASTS_DURING_MOVES_US = 60_000_000;
-const ENDED = ['completed', 'failed', 'cancelled'];
+const CACHE_TTL_DURING_MIGRATIONS_US = 60_000_000;
+const FINAL_PHASES = ['completed', 'failed', 'cancelled'];
 
 export function capacityGauge(
   view: NodeView,
   capacity: () => HostCapacity,
-): (nowUs: number) => Reading {
-  let last: Reading | null = null;
+): (nowUs: number) => CapacityReading {
+  let last: CapacityReading | null = null;
   let readUs = 0;
   return (nowUs) => {
-    const isQuiet = [...view.migrations.values()].every(({ phase }) => ENDED.includes(phase));
-    if (last !== null && nowUs - readUs < (isQuiet ? LASTS_US : LASTS_DURING_MOVES_US)) return last;
-    const { roomBytes, machine } = capacity();
+    const isQuiet = [...view.migrations.values()].every(({ phase }) =>
+      FINAL_PHASES.includes(phase),
+    );
+    if (
+      last !== null &&
+      nowUs - readUs < (isQuiet ? READING_TTL_US : CACHE_TTL_DURING_MIGRATIONS_US)
+    )
+      return last;
+    const { freeMemoryBytes, machine } = capacity();
     const vms = [...view.guests.values(), ...startingVms(view)];
-    const taken = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+    const usedBytes = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
     const held = totalOf(heldCopies(view));
-    last = { memoryBytes: Math.max(0, roomBytes) + taken + held, machine };
+    last = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
     readUs = nowUs;
     return last;
   };

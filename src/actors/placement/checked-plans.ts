@@ -6,7 +6,7 @@ import type { MoveCheck } from '../../ports/migration.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
-import { untrusted } from '../../protocols/placement/plans/orders.ts';
+import { untrustedPeerProblem } from '../../protocols/placement/plans/orders.ts';
 import {
   type CheckReport,
   type ChecksInput,
@@ -15,11 +15,11 @@ import {
 import { failed, type Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import { newMigrationId, randomHex } from '../ids.ts';
-import { tooManyDryRuns } from '../node/migrations/dry-run.ts';
-import type { OrderedMovesParts } from './ordered-moves.ts';
+import { tooManyDryRunsError } from '../node/migrations/dry-run.ts';
+import type { OrderedMigrationsDependencies } from './ordered-migrations.ts';
 import type { CheckOrder, PlacementMessage } from './wire.ts';
 
-export type CheckNews =
+export type PlanCheckMessage =
   | { readonly type: 'checksLate'; readonly id: string }
   | {
       readonly type: 'moveChecked';
@@ -28,14 +28,14 @@ export type CheckNews =
       readonly report: CheckReport;
     };
 
-type Context<M> = ActorContext<M | CheckNews>;
+type Context<M> = ActorContext<M | PlanCheckMessage>;
 
 interface Run<Q> {
   readonly question: Q;
   readonly checks: PlanChecks;
 }
 
-export interface CheckedPlansParts<Q, M> extends OrderedMovesParts {
+export interface CheckedPlansDependencies<Q, M> extends OrderedMigrationsDependencies {
   readonly send: (peer: string, message: PlacementMessage) => void;
   readonly propose: (question: Q, planned: PlannedSteps, context: Context<M>) => void;
 }
@@ -44,39 +44,39 @@ export interface CheckedPlansParts<Q, M> extends OrderedMovesParts {
 const CHECK_WITHIN_US = 15_000_000;
 
 export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
-  readonly #parts: CheckedPlansParts<Q, M>;
+  readonly #dependencies: CheckedPlansDependencies<Q, M>;
   readonly #runs = new Map<string, Run<Q>>();
 
-  constructor(parts: CheckedPlansParts<Q, M>) {
-    this.#parts = parts;
+  constructor(dependencies: CheckedPlansDependencies<Q, M>) {
+    this.#dependencies = dependencies;
   }
 
   /** Ends with a call of `propose`, at the latest when the time is up. */
   begin(question: Q, cluster: Cluster, planned: PlannedSteps, context: Context<M>): void {
-    const id = randomHex(this.#parts.random, 8);
+    const id = randomHex(this.#dependencies.random, 8);
     this.#runs.set(id, { question, checks: new PlanChecks(question.goal, cluster, planned) });
     context.setTimer(`checks-${id}`, context.nowUs() + CHECK_WITHIN_US, { type: 'checksLate', id });
     this.#step(id, { type: 'begin' }, context);
   }
 
-  receive(news: CheckNews, context: Context<M>): void {
-    if (news.type === 'checksLate') return this.#step(news.id, { type: 'timeout' }, context);
-    const { self, send } = this.#parts;
-    const { planner, order, report } = news;
-    if (planner === self) return this.reported(self, order, report, context);
+  receive(message: PlanCheckMessage, context: Context<M>): void {
+    if (message.type === 'checksLate') return this.#step(message.id, { type: 'timeout' }, context);
+    const { self, send } = this.#dependencies;
+    const { planner, order, report } = message;
+    if (planner === self) return this.onReport(self, order, report, context);
     context.effect(() => send(planner, { ...order, type: 'checkReport', report }));
   }
 
-  reported(from: string, order: CheckOrder, report: CheckReport, context: Context<M>): void {
+  onReport(from: string, order: CheckOrder, report: CheckReport, context: Context<M>): void {
     const { id, vm, to } = order;
     this.#step(id, { type: 'report', way: { vm, from, to }, report }, context);
   }
 
-  ordered(planner: string, order: CheckOrder, context: Context<M>): void {
-    const { self, node, ownership, random } = this.#parts;
+  onOrder(planner: string, order: CheckOrder, context: Context<M>): void {
+    const { self, node, ownership, random } = this.#dependencies;
     const about = { type: 'moveChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
-      const report = { type: 'refused', problem: untrusted(self) } as const;
+      const report = { type: 'refused', problem: untrustedPeerProblem(self) } as const;
       return this.receive({ ...about, report }, context);
     }
     const done = context.completion<MoveCheck>((check) => ({ ...about, report: reportOf(check) }));
@@ -84,13 +84,13 @@ export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
     const id = newMigrationId(random).migrationId;
     const run = { id, guestName, options: { to, ...(disks && { disks }) }, linkBytesPerSec: 0 };
     context.effect(() => {
-      const told = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
-      if (told !== 'accepted') done(failed(tooManyDryRuns(self)));
+      const tellResult = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
+      if (tellResult !== 'accepted') done(failed(tooManyDryRunsError(self)));
     });
   }
 
   #step(id: string, input: ChecksInput, context: Context<M>): void {
-    const { self, send, propose } = this.#parts;
+    const { self, send, propose } = this.#dependencies;
     const run = this.#runs.get(id);
     if (run === undefined) return;
     for (const effect of run.checks.step(input)) {
@@ -101,7 +101,7 @@ export class CheckedPlans<Q extends { readonly goal: PlanGoal }, M> {
       }
       const { vm, from, to } = effect.way;
       const order = { id, vm, to, disks: run.question.goal.disks };
-      if (from === self) this.ordered(self, order, context);
+      if (from === self) this.onOrder(self, order, context);
       else context.effect(() => send(from, { type: 'checkOrder', ...order }));
     }
   }

@@ -15,10 +15,10 @@ export function cpuToWire(
   host: QemuOffer['cpuFeatures'],
 ): Partial<WireCpu> {
   if (cpu === undefined) return {};
-  const listed = host[cpu.kind] ?? [];
+  const hostFeatures = host[cpu.kind] ?? [];
   const has = new Set(cpu.features);
-  const bits = new Uint8Array(Math.ceil(listed.length / 8));
-  listed.forEach((name, at) => {
+  const bits = new Uint8Array(Math.ceil(hostFeatures.length / 8));
+  hostFeatures.forEach((name, at) => {
     if (has.has(name)) bits[at >> 3] = (bits[at >> 3] ?? 0) | (1 << (at & 7));
   });
   return { cpuKind: cpu.kind, cpuFeatureBits: bits };
@@ -32,9 +32,9 @@ export function cpuFromWire(
   { cpuKind: kind, cpuFeatureBits: bits }: WireCpu,
   host: QemuOffer['cpuFeatures'],
 ): { readonly cpu?: CpuNeeds } {
-  const listed = Object.hasOwn(host, kind) ? host[kind] : undefined;
-  if (listed === undefined) return {};
+  const hostFeatures = Object.hasOwn(host, kind) ? host[kind] : undefined;
+  if (hostFeatures === undefined) return {};
   return {
-    cpu: { kind, features: listed.filter((_, at) => ((bits[at >> 3] ?? 0) >> (at & 7)) & 1) },
+    cpu: { kind, features: hostFeatures.filter((_, at) => ((bits[at >> 3] ?? 0) >> (at & 7)) & 1) },
   };
 }

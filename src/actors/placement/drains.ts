@@ -1,9 +1,9 @@
 /** Hosts that are closed for maintenance, as documents in the replicated log. */
 import { z } from 'zod';
 import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { needsUpgrade } from '../../protocols/vms/errors.ts';
+import { upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { vmName } from '../schemas.ts';
 
 interface Drain {
@@ -23,16 +23,17 @@ const DRAINS: DocumentKind<Drain> = {
     isWitness: z.boolean().optional(),
   }),
   // Voters agree on a drain even if a VM came or went between their commands.
-  seconds: (own, draft) => own.isDrained === draft.isDrained && own.isWitness === draft.isWitness,
+  seconds: (ownDocument, draft) =>
+    ownDocument.isDrained === draft.isDrained && ownDocument.isWitness === draft.isWitness,
 };
 
 export class Drains {
   readonly #shelf: Shelf<Drain>;
-  readonly #parts: ShelfParts;
+  readonly #dependencies: ShelfDependencies;
 
-  constructor(parts: ShelfParts) {
-    this.#shelf = new Shelf(parts, DRAINS);
-    this.#parts = parts;
+  constructor(dependencies: ShelfDependencies) {
+    this.#shelf = new Shelf(dependencies, DRAINS);
+    this.#dependencies = dependencies;
   }
 
   has(host: string): boolean {
@@ -46,13 +47,13 @@ export class Drains {
 
   drain(host: string, done: Completion<void>): void {
     const next = (): Outcome<Drain> => {
-      const { machine } = this.#parts.applied;
+      const { machine } = this.#dependencies.applied;
       const refusal = refusalOf(host, machine);
       if (refusal !== null) return failed(refusal);
       // A repeated drain must not forget the VMs that have left since the first.
-      const earlier = this.has(host) ? this.formerVms(host) : [];
+      const previousVms = this.has(host) ? this.formerVms(host) : [];
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
-      const vms = [...new Set([...earlier, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
+      const vms = [...new Set([...previousVms, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
       return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
     };
     this.#shelf.change(host, next, done);
@@ -64,7 +65,7 @@ export class Drains {
 
   closeWitness(host: string, done: Completion<void>): void {
     const next = (): Outcome<Drain> => {
-      const { machine } = this.#parts.applied;
+      const { machine } = this.#dependencies.applied;
       const refusal = machine.isNeeded(host) ? hasVms(host) : refusalOf(host, machine);
       if (refusal !== null) return failed(refusal);
       return succeeded({ isDrained: true, vms: [], isWitness: true });
@@ -76,7 +77,7 @@ export class Drains {
     const next = (): Outcome<Drain | null> => {
       const drain = this.#shelf.get(host);
       if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });
-      const refusal = refusalOf(host, this.#parts.applied.machine);
+      const refusal = refusalOf(host, this.#dependencies.applied.machine);
       return refusal === null ? succeeded(null) : failed(refusal);
     };
     this.#shelf.change(host, next, done);
@@ -89,7 +90,7 @@ function refusalOf(host: string, machine: OwnershipMachine): DwcpError | null {
       hint: 'See the hosts with: dwcp host list',
     });
   }
-  return needsUpgrade('draining a host', machine);
+  return upgradeRequiredRefusal('draining a host', machine);
 }
 
 function hasVms(host: string): DwcpError {

@@ -5,7 +5,7 @@ import type { Drains } from './drains.ts';
 
 export interface HostReader {
   /** Asks every host again. The answers arrive later. */
-  ask(): void;
+  queryHosts(): void;
   /** Whether every reachable host has answered the last query. */
   isComplete(): boolean;
   cluster(nowUs: number): Cluster;
@@ -14,7 +14,7 @@ export interface HostReader {
 /** What a host has reported about itself is not used for placing VMs once it is older than this. */
 const AGE_MAX_US = 5_000_000;
 
-export interface HostTableParts {
+export interface HostTableDependencies {
   readonly peers: () => readonly string[];
   readonly own: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
@@ -26,13 +26,13 @@ export interface HostTableParts {
 }
 
 export class HostTable implements HostReader {
-  readonly #parts: HostTableParts;
+  readonly #dependencies: HostTableDependencies;
   readonly #up = new Set<string>();
   readonly #waiting = new Set<string>();
-  readonly #said = new Map<string, { readonly facts: HostFacts; readonly atUs: number }>();
+  readonly #reports = new Map<string, { readonly facts: HostFacts; readonly atUs: number }>();
 
-  constructor(parts: HostTableParts) {
-    this.#parts = parts;
+  constructor(dependencies: HostTableDependencies) {
+    this.#dependencies = dependencies;
   }
 
   up(peer: string): void {
@@ -46,19 +46,19 @@ export class HostTable implements HostReader {
   down(peer: string): void {
     this.#up.delete(peer);
     this.#waiting.delete(peer);
-    this.#said.delete(peer);
+    this.#reports.delete(peer);
   }
 
-  heard(facts: HostFacts, nowUs: number): void {
+  recordFacts(facts: HostFacts, nowUs: number): void {
     if (!this.#up.has(facts.name)) return;
     this.#waiting.delete(facts.name);
-    this.#said.set(facts.name, { facts, atUs: nowUs });
+    this.#reports.set(facts.name, { facts, atUs: nowUs });
   }
 
-  ask(): void {
+  queryHosts(): void {
     for (const peer of this.#up) {
       this.#waiting.add(peer);
-      this.#parts.query(peer);
+      this.#dependencies.query(peer);
     }
   }
 
@@ -68,24 +68,24 @@ export class HostTable implements HostReader {
 
   /** A host whose last report came before `sinceUs` counts as silent. */
   cluster(nowUs: number, sinceUs: number = nowUs - AGE_MAX_US): Cluster {
-    const hosts = [this.#parts.own(nowUs)];
-    const silent: string[] = [];
-    for (const peer of this.#parts.peers()) {
-      const said = this.#said.get(peer);
-      if (said === undefined || said.atUs < sinceUs) silent.push(peer);
-      else hosts.push(said.facts);
+    const hosts = [this.#dependencies.own(nowUs)];
+    const silentHosts: string[] = [];
+    for (const peer of this.#dependencies.peers()) {
+      const report = this.#reports.get(peer);
+      if (report === undefined || report.atUs < sinceUs) silentHosts.push(peer);
+      else hosts.push(report.facts);
     }
     const byName = hosts.sort((a, b) => (a.name < b.name ? -1 : 1));
-    const quarantined = this.#parts
+    const quarantined = this.#dependencies
       .reputes()
       .flatMap((each) => (each.isQuarantined ? each.host : []));
-    const { rules, ownerOf, drains } = this.#parts;
+    const { rules, ownerOf, drains } = this.#dependencies;
     const drained = byName.flatMap(({ name }) => (drains.has(name) ? name : []));
-    const shuttingDown = byName.map(({ name }) => name).filter(this.#parts.isShuttingDown);
+    const shuttingDown = byName.map(({ name }) => name).filter(this.#dependencies.isShuttingDown);
     const formerVmsOf = (host: string): readonly string[] => drains.formerVms(host);
     return {
       hosts: byName,
-      silent,
+      unresponsiveHosts: silentHosts,
       quarantined,
       drained,
       shuttingDown,

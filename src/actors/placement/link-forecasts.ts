@@ -12,9 +12,9 @@ import { nextBeatUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 
-const LOOK_US = 1_000_000;
+const POLL_INTERVAL_US = 1_000_000;
 
-interface Watched {
+interface WatchedLink {
   readonly meter: PathMeter;
   readonly forecaster: LinkForecaster;
   /**
@@ -28,22 +28,22 @@ interface Watched {
 export class LinkForecasts {
   readonly #view: NodeView;
   readonly #samples: LinkSamples;
-  readonly #links = new Map<string, Watched>();
+  readonly #links = new Map<string, WatchedLink>();
 
   constructor(view: NodeView, samples: LinkSamples) {
     this.#view = view;
     this.#samples = samples;
   }
 
-  look(nowUs: number): void {
+  sample(nowUs: number): void {
     for (const [peer, bulk] of this.#view.links) {
       const link = this.#watched(peer);
       const limitBytesPerSec = this.#view.bandwidth.get(peer) ?? 0;
       const facts = bulk.pathFacts();
-      const seen = link.meter.sample({ nowUs, facts, pingUs: null, limitBytesPerSec });
+      const linkSample = link.meter.sample({ nowUs, facts, pingUs: null, limitBytesPerSec });
       // `most`, the upper bound of the link's bandwidth, is known only while the link is saturated.
       // Skip any other second.
-      const rate = seen?.bytesPerSec.most ?? null;
+      const rate = linkSample?.bytesPerSec.most ?? null;
       if (rate === null) continue;
       link.seconds = [...link.seconds, rate];
       if (link.seconds.length < SAMPLE_SECONDS) continue;
@@ -62,23 +62,30 @@ export class LinkForecasts {
     });
   }
 
-  #watched(peer: string): Watched {
-    const known = this.#links.get(peer);
-    if (known !== undefined) return known;
+  #watched(peer: string): WatchedLink {
+    const existingLink = this.#links.get(peer);
+    if (existingLink !== undefined) return existingLink;
     const forecaster = new LinkForecaster();
-    const earlier = this.#samples.read(peer);
-    for (const rate of earlier) forecaster.add(rate);
-    const link = { meter: new PathMeter(), forecaster, seconds: [], samples: earlier.length };
+    const previousSamples = this.#samples.read(peer);
+    for (const rate of previousSamples) forecaster.add(rate);
+    const link = {
+      meter: new PathMeter(),
+      forecaster,
+      seconds: [],
+      samples: previousSamples.length,
+    };
     this.#links.set(peer, link);
     return link;
   }
 }
 
-type Look = { readonly type: 'look' };
+type SampleMessage = { readonly type: 'look' };
 
-export function forecastActor(forecasts: LinkForecasts): SpawnOptions<LinkForecasts, Look> {
-  const later = (context: ActorContext<Look>): void =>
-    context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_US), { type: 'look' });
+export function forecastActor(
+  forecasts: LinkForecasts,
+): SpawnOptions<LinkForecasts, SampleMessage> {
+  const later = (context: ActorContext<SampleMessage>): void =>
+    context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
   return {
     name: 'forecast',
     mailboxLimit: 1,
@@ -86,8 +93,8 @@ export function forecastActor(forecasts: LinkForecasts): SpawnOptions<LinkForeca
       later(context);
       return forecasts;
     },
-    behavior: (state, _look, context) => {
-      state.look(context.nowUs());
+    behavior: (state, _poll, context) => {
+      state.sample(context.nowUs());
       later(context);
       return state;
     },

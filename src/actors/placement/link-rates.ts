@@ -8,12 +8,12 @@ import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeView } from '../view/view.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
-const MOVES_CONSIDERED = 5;
+const MIGRATIONS_CONSIDERED = 5;
 /**
  * A link's pessimistic bandwidth estimate is this fraction of its expected bandwidth, unless its
  * forecast provides a prediction interval.
  */
-const CAUTION = 0.8;
+const PESSIMISTIC_RATE_FRACTION = 0.8;
 
 export class LinkRates {
   /**
@@ -44,15 +44,15 @@ export class LinkRates {
 
   /** The expected bandwidth in bytes per second, ignoring limits; 0 if unknown. */
   expected(peer: string): number {
-    return this.#forecastsByPeer().get(peer)?.bytesPerSec ?? this.#reached(peer);
+    return this.#forecastsByPeer().get(peer)?.bytesPerSec ?? this.#recentPeakRate(peer);
   }
 
   /**
    * The highest bandwidth among the recent migrations, since the slower ones may have shared the
    * link. 0 if there were none.
    */
-  #reached(peer: string): number {
-    return Math.max(0, ...this.#history.ratesTo(peer).slice(-MOVES_CONSIDERED));
+  #recentPeakRate(peer: string): number {
+    return Math.max(0, ...this.#history.ratesTo(peer).slice(-MIGRATIONS_CONSIDERED));
   }
 
   /** The bandwidth estimate of each link that is up. Links of unknown bandwidth are omitted. */
@@ -64,9 +64,9 @@ export class LinkRates {
       }
       const limit = lowestLimit(this.#limits.get(peer) ?? 0, this.#migrationBandwidth);
       const forecast = forecasts.get(peer);
-      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#reached(peer), limit);
+      const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#recentPeakRate(peer), limit);
       if (bytesPerSec === 0) return [];
-      const low = forecast?.within80?.low ?? bytesPerSec * CAUTION;
+      const low = forecast?.within80?.low ?? bytesPerSec * PESSIMISTIC_RATE_FRACTION;
       const measuredBy = forecast ? 'forecast' : 'moves';
       const basis = bytesPerSec === limit ? 'limit' : measuredBy;
       return [{ peer, bytesPerSec, lowBytesPerSec: Math.min(low, bytesPerSec), basis }];

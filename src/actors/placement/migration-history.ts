@@ -6,7 +6,7 @@ import type { GroupMove } from '../../ports/placement.ts';
 import { MigrationMeter } from '../../protocols/forecast/migration-meter.ts';
 import type { MigrationFacts } from '../../protocols/placement/cluster.ts';
 
-type Asker = Pick<GroupMove, 'operator' | 'planId'>;
+type Requester = Pick<GroupMove, 'operator' | 'planId'>;
 
 interface Entry {
   readonly status: MigrationStatus;
@@ -17,7 +17,7 @@ interface Entry {
 
 const ENDED_MAX = 256;
 /** For how many migrations the requester is remembered. This exceeds what a host can queue. */
-const ASKERS_MAX = 2_048;
+const REQUESTERS_MAX = 2_048;
 /**
  * How long after a migration has ended its link still counts as busy. The delay is needed because
  * the migration's bandwidth limit is removed from the link slightly after the end.
@@ -31,22 +31,23 @@ const ENDINGS: Partial<Record<MigrationPhase, GroupMove['state']>> = {
 
 export class MigrationHistory {
   readonly #entries = new Map<string, Entry>();
-  readonly #askers = new Map<string, Asker>();
+  readonly #requesters = new Map<string, Requester>();
 
-  attribute(migrationId: string, asker: Asker): void {
-    this.#askers.set(migrationId, asker);
-    const [oldest = ''] = this.#askers.keys();
-    if (this.#askers.size > ASKERS_MAX) this.#askers.delete(oldest);
+  attribute(migrationId: string, requester: Requester): void {
+    this.#requesters.set(migrationId, requester);
+    const [oldest = ''] = this.#requesters.keys();
+    if (this.#requesters.size > REQUESTERS_MAX) this.#requesters.delete(oldest);
   }
 
   add(status: MigrationStatus, nowUs: number): void {
     const { migrationId, side, phase } = status;
     if (side !== 'source') return;
     const sample = { ...status, nowUs, isCopying: phase === 'precopy' || phase === 'stopAndCopy' };
-    const known = this.#entries.get(migrationId);
-    const meter = known?.status.isWaiting === false ? known.meter : new MigrationMeter(sample);
+    const existingEntry = this.#entries.get(migrationId);
+    const meter =
+      existingEntry?.status.isWaiting === false ? existingEntry.meter : new MigrationMeter(sample);
     meter.add(sample);
-    const askedUs = known?.askedUs ?? nowUs;
+    const askedUs = existingEntry?.askedUs ?? nowUs;
     this.#entries.set(migrationId, { status, meter, askedUs, seenUs: nowUs });
     if (!(phase in ENDINGS)) return;
     const ended = [...this.#entries].filter(([, entry]) => entry.status.phase in ENDINGS);
@@ -62,24 +63,24 @@ export class MigrationHistory {
       memoryBytes: status.totalBytes,
       state: ENDINGS[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
       ageMs: Math.round((nowUs - askedUs) / 1000),
-      ...(this.#askers.get(migrationId) ?? { operator: null, planId: null }),
+      ...(this.#requesters.get(migrationId) ?? { operator: null, planId: null }),
       profile: isTypical(status) ? meter.profile() : null,
     }));
   }
 
   /** The bandwidths that migrations to `peer` reached, in bytes per second, oldest first. */
   ratesTo(peer: string): readonly number[] {
-    const typical = this.#to(peer).filter(({ status }) => isTypical(status));
+    const typical = this.#entriesTo(peer).filter(({ status }) => isTypical(status));
     return typical.flatMap(({ meter }) => meter.linkRate() ?? []);
   }
 
   isQuiet(peer: string, nowUs: number): boolean {
     const isOver = ({ status, seenUs }: Entry): boolean =>
       status.phase in ENDINGS && nowUs - seenUs > QUIET_US;
-    return this.#to(peer).every(isOver);
+    return this.#entriesTo(peer).every(isOver);
   }
 
-  #to(peer: string): readonly Entry[] {
+  #entriesTo(peer: string): readonly Entry[] {
     return [...this.#entries.values()].filter(({ status }) => status.to === peer);
   }
 }

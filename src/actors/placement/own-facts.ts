@@ -13,18 +13,18 @@ import type { MigrationHistory } from './migration-history.ts';
 
 export interface HostCapacity {
   /** Memory that is still available for VMs. */
-  readonly roomBytes: number;
+  readonly freeMemoryBytes: number;
   /** The properties of this host that VMs may require, as in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
   /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
   readonly probe?: QemuProbe;
 }
 
-export interface OwnFactsParts {
+export interface OwnFactsDependencies {
   readonly self: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly limits: HostLimits;
-  readonly movesMax: number;
+  readonly migrationsMax: number;
   readonly view: NodeView;
   readonly gauge: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
   readonly probe: QemuProbe | undefined;
@@ -36,10 +36,10 @@ export interface OwnFactsParts {
 /** Built once for all VMs, because a running plan asks for the facts several times a second. */
 const featureSets = new WeakMap<readonly string[], ReadonlySet<string>>();
 
-export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
-  const { self: name, labels, limits, movesMax, view, plans } = parts;
-  const { memoryBytes: present, machine: hardware } = parts.gauge(nowUs);
-  const offer = parts.probe?.offer();
+export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
+  const { self: name, labels, limits, migrationsMax, view, plans } = dependencies;
+  const { memoryBytes: present, machine: hardware } = dependencies.gauge(nowUs);
+  const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
   const guests = [...view.guests.values()];
@@ -50,18 +50,18 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
     labels,
     machine,
     cpuFeatures,
-    movesMax,
+    movesMax: migrationsMax,
     memoryBytes: Math.max(0, Math.min(present, limits.memoryBytes || present) - totalOf(copies)),
     heldCopies: copies,
     canHold: true,
     plans: plans.running(),
-    moves: [...parts.history.list(nowUs), ...plans.waitingMoves()],
-    links: parts.rates.list(nowUs),
+    moves: [...dependencies.history.list(nowUs), ...plans.waitingMigrations()],
+    links: dependencies.rates.list(nowUs),
     roundTripsMs: roundTrips(view),
     vms: [
       ...guests.map((guest) => {
         const facts = vmFacts(guest, machine, view.machines.get(guest.name) ?? {});
-        const canCheck = guest.kind !== 'memory' && parts.probe !== undefined;
+        const canCheck = guest.kind !== 'memory' && dependencies.probe !== undefined;
         return withNeeds(
           { ...facts, ...(canCheck && { canCheck }) },
           view.needs.get(guest.name),
@@ -74,8 +74,8 @@ export function ownFacts(parts: OwnFactsParts, nowUs: number): HostFacts {
 }
 
 function roundTrips({ links }: NodeView): Readonly<Record<string, number>> {
-  const known = [...links].map(([peer, bulk]) => [peer, bulk.pathFacts()] as const);
-  const measured = known.filter(([, { streams }]) => streams > 0);
+  const pathFactsByPeer = [...links].map(([peer, bulk]) => [peer, bulk.pathFacts()] as const);
+  const measured = pathFactsByPeer.filter(([, { streams }]) => streams > 0);
   return Object.fromEntries(measured.map(([peer, { rttMinUs }]) => [peer, rttMinUs / 1000]));
 }
 
@@ -108,18 +108,18 @@ function vmFacts(
 export function withNeeds(
   vm: VmFacts,
   needs: GuestNeeds | undefined,
-  own: QemuOffer['cpuFeatures'],
+  ownCpuFeatures: QemuOffer['cpuFeatures'],
 ): VmFacts {
   const { cpu = null, blocker = null } = needs ?? {};
-  const held = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
-  const names = cpu && own[cpu.kind];
-  if (cpu === null || !names?.length) return { ...vm, held };
-  const listed = featureSets.get(names) ?? new Set(names);
-  featureSets.set(names, listed);
+  const pinReason = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
+  const names = cpu && ownCpuFeatures[cpu.kind];
+  if (cpu === null || !names?.length) return { ...vm, held: pinReason };
+  const featureSet = featureSets.get(names) ?? new Set(names);
+  featureSets.set(names, featureSet);
   return {
     ...vm,
-    held,
-    cpu: { ...cpu, features: cpu.features.filter((name) => listed.has(name)) },
+    held: pinReason,
+    cpu: { ...cpu, features: cpu.features.filter((name) => featureSet.has(name)) },
   };
 }
 

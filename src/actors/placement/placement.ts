@@ -12,7 +12,7 @@ import { exactTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import type { Attempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
 import { canCheck } from '../../protocols/placement/plans/plan-checks.ts';
-import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
+import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import {
   type PlanOrder,
   type PlanTable,
@@ -21,30 +21,34 @@ import {
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
-import type { PeerNews } from '../router.ts';
-import { CheckedPlans, type CheckNews } from './checked-plans.ts';
+import type { PeerEvent } from '../router.ts';
+import { CheckedPlans, type PlanCheckMessage } from './checked-plans.ts';
 import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
-import { type MigrationEnded, OrderedMoves, type OrderedMovesParts } from './ordered-moves.ts';
+import {
+  type MigrationEnded,
+  OrderedMigrations,
+  type OrderedMigrationsDependencies,
+} from './ordered-migrations.ts';
 import { PlanRecords } from './plan-records.ts';
 import { decodePlacement, encodePlacement, type PlacementMessage } from './wire.ts';
 
-interface Proposing {
+interface ProposeRequest {
   readonly type: 'propose';
   readonly goal: PlanGoal;
   readonly done: Completion<Plan>;
 }
 
 /** A plan whose migrations have not been checked yet. */
-interface Draft {
-  readonly question: Proposing;
+interface DraftPlan {
+  readonly question: ProposeRequest;
   readonly cluster: Cluster;
   readonly planned: PlannedSteps;
 }
 
 /** A request that is answered only after the hosts have reported their current state. */
-type Question =
-  | Proposing
+type PlacementRequest =
+  | ProposeRequest
   | { readonly type: 'survey'; readonly done: Completion<Cluster> }
   | {
       readonly type: 'run';
@@ -54,15 +58,15 @@ type Question =
     };
 
 export type PlacementCommand =
-  | Question
+  | PlacementRequest
   | { readonly type: 'stop' | 'cutover'; readonly planId: string; readonly done: Completion<Plan> };
 
-export type PlacementNews =
-  | PeerNews
+export type PlacementActorMessage =
+  | PeerEvent
   | PlacementCommand
   | MigrationEnded
-  | CheckNews
-  | ({ readonly type: 'solved' } & Draft)
+  | PlanCheckMessage
+  | ({ readonly type: 'solved' } & DraftPlan)
   /**
    * A plan was written to disk. Starting or stopping a plan is acknowledged only then, so that a
    * restarted agent knows of it.
@@ -77,7 +81,7 @@ export type PlacementNews =
   | { readonly type: 'probed' }
   | { readonly type: 'beat' };
 
-export interface PlacementOptions extends OrderedMovesParts {
+export interface PlacementOptions extends OrderedMigrationsDependencies {
   readonly storage: Storage;
   readonly wallMs: () => number;
   /** The configured peers. */
@@ -95,9 +99,9 @@ export interface PlacementOptions extends OrderedMovesParts {
   readonly drains: Drains;
 }
 
-type Context = ActorContext<PlacementNews>;
+type Context = ActorContext<PlacementActorMessage>;
 
-const BEAT_US = 250_000;
+const TICK_US = 250_000;
 /**
  * How long planning waits for the other hosts to report their resources, before it proceeds without
  * them. It must be short enough that the reports which did arrive are still fresh.
@@ -107,7 +111,7 @@ const MAILBOX_LIMIT = 1_024;
 
 export function placementActor(
   options: PlacementOptions,
-): SpawnOptions<PlacementActor, PlacementNews> {
+): SpawnOptions<PlacementActor, PlacementActorMessage> {
   return {
     name: 'placement',
     mailboxLimit: MAILBOX_LIMIT,
@@ -119,21 +123,21 @@ export function placementActor(
   };
 }
 
-interface Waiting {
-  readonly question: Question;
+interface WaitingRequest {
+  readonly question: PlacementRequest;
   readonly untilUs: number;
 }
 
 class PlacementActor {
   readonly #options: PlacementOptions;
   readonly #hosts: HostTable;
-  readonly #moves: OrderedMoves;
-  readonly #checks: CheckedPlans<Proposing, PlacementNews>;
+  readonly #orderedMigrations: OrderedMigrations;
+  readonly #checks: CheckedPlans<ProposeRequest, PlacementActorMessage>;
   readonly #plans: PlanTable;
   readonly #records: PlanRecords;
   /** The requests that wait for the answers of hosts. */
-  #waiting: readonly Waiting[] = [];
-  #isBeating = false;
+  #waiting: readonly WaitingRequest[] = [];
+  #isTicking = false;
   /** The number of plans being written to disk. No plan starts a migration until this is 0. */
   #storing = 0;
   /**
@@ -152,7 +156,7 @@ class PlacementActor {
    */
   #probe: 'unasked' | 'asked' | 'answered' = 'unasked';
   /** The peers whose request for this host's resources waits until QEMU has been queried. */
-  readonly #askers = new Set<string>();
+  readonly #waitingPeers = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
     const { peers, ownFacts, rules, drains } = options;
@@ -167,7 +171,7 @@ class PlacementActor {
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
-    this.#moves = new OrderedMoves(options);
+    this.#orderedMigrations = new OrderedMigrations(options);
     this.#checks = new CheckedPlans({
       ...options,
       send: (peer, message) => this.#send(peer, message),
@@ -184,80 +188,81 @@ class PlacementActor {
     });
   }
 
-  receive(news: PlacementNews, context: Context): void {
-    switch (news.type) {
+  receive(event: PlacementActorMessage, context: Context): void {
+    switch (event.type) {
       case 'linkUp':
-        return this.#hosts.up(news.peer);
+        return this.#hosts.up(event.peer);
       case 'linkDown':
-        return this.#hosts.down(news.peer);
+        return this.#hosts.down(event.peer);
       case 'envelope': {
-        const message = decodePlacement(news.envelope.body ?? new Uint8Array());
-        return message === null ? undefined : this.#heard(news.peer, message, context);
+        const message = decodePlacement(event.envelope.body ?? new Uint8Array());
+        return message === null ? undefined : this.#onMessage(event.peer, message, context);
       }
       case 'ended':
-        return this.#stepOrder(news, context);
+        return this.#stepOrder(event, context);
       case 'propose':
       case 'survey':
       case 'run': {
         const untilUs = context.nowUs() + ANSWER_WITHIN_US;
-        this.#waiting = [...this.#waiting, { question: news, untilUs }];
-        this.#hosts.ask();
+        this.#waiting = [...this.#waiting, { question: event, untilUs }];
+        this.#hosts.queryHosts();
         // Measure this host while the others answer, and not in the turn that makes the plan.
-        if (news.type === 'propose') this.#options.ownFacts(context.nowUs());
+        if (event.type === 'propose') this.#options.ownFacts(context.nowUs());
         this.#answerWaiting(context);
-        return this.#keepBeating(context);
+        return this.#keepTicking(context);
       }
       case 'solved':
         this.#isSolving = false;
-        return this.#check(news, context);
+        return this.#check(event, context);
       case 'checksLate':
       case 'moveChecked':
-        return this.#checks.receive(news, context);
+        return this.#checks.receive(event, context);
       case 'planStored': {
-        const { plan, outcome, done } = news;
+        const { plan, outcome, done } = event;
         this.#storing -= 1;
         if (!outcome.ok) this.#plans.stop(plan.id);
         context.effect(() => done(outcome.ok ? succeeded(plan) : outcome));
-        return this.#beat(context);
+        return this.#tick(context);
       }
       case 'stop':
-        return this.#store(this.#plans.stop(news.planId), news.done, context);
+        return this.#store(this.#plans.stop(event.planId), event.done, context);
       case 'cutover':
-        return this.#store(this.#plans.cutover(news.planId), news.done, context);
+        return this.#store(this.#plans.cutover(event.planId), event.done, context);
       case 'plansRead': {
-        const records = news.outcome.ok ? news.outcome.value : [];
+        const records = event.outcome.ok ? event.outcome.value : [];
         for (const plan of this.#records.restore(records)) this.#plans.resume(plan);
-        return this.#keepBeating(context);
+        return this.#keepTicking(context);
       }
       case 'probed':
         this.#probe = 'answered';
-        for (const peer of this.#askers) this.#heard(peer, { type: 'hostQuery' }, context);
-        this.#askers.clear();
+        for (const peer of this.#waitingPeers)
+          this.#onMessage(peer, { type: 'hostQuery' }, context);
+        this.#waitingPeers.clear();
         return this.#answerWaiting(context);
       case 'beat':
-        this.#isBeating = false;
-        return this.#beat(context);
+        this.#isTicking = false;
+        return this.#tick(context);
     }
   }
 
-  #heard(peer: string, message: PlacementMessage, context: Context): void {
+  #onMessage(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        if (!this.#knowsHost(context)) return void this.#askers.add(peer);
+        if (!this.#knowsHost(context)) return void this.#waitingPeers.add(peer);
         const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }
       case 'hostReply':
-        this.#hosts.heard({ ...message.facts, name: peer }, context.nowUs());
+        this.#hosts.recordFacts({ ...message.facts, name: peer }, context.nowUs());
         return this.#answerWaiting(context);
       case 'moveOrder':
-        return this.#stepOrder({ type: 'order', move: message, planner: peer }, context);
+        return this.#stepOrder({ type: 'order', migration: message, planner: peer }, context);
       case 'moveReport':
-        return this.#reported(peer, message, message.report, context);
+        return this.#onReport(peer, message, message.report, context);
       case 'checkOrder':
-        return this.#checks.ordered(peer, message, context);
+        return this.#checks.onOrder(peer, message, context);
       case 'checkReport':
-        return this.#checks.reported(peer, message, message.report, context);
+        return this.#checks.onReport(peer, message, message.report, context);
     }
   }
 
@@ -272,41 +277,42 @@ class PlacementActor {
     return false;
   }
 
-  #beat(context: Context): void {
+  #tick(context: Context): void {
     this.#answerWaiting(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
     this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
     const mayOrder = this.#plans.isRunning && this.#hasReadLog && this.#storing === 0;
     if (mayOrder && this.#knowsHost(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
-      this.#plans.clockRead(this.#options.wallMs());
-      for (const order of this.#plans.beat(context.nowUs(), cluster)) this.#order(order, context);
-      this.#hosts.ask();
+      this.#plans.onWallClock(this.#options.wallMs());
+      for (const order of this.#plans.onTick(context.nowUs(), cluster)) this.#order(order, context);
+      this.#hosts.queryHosts();
     }
     context.effect(() => this.#records.save(this.#plans.list()));
-    this.#keepBeating(context);
+    this.#keepTicking(context);
   }
 
   /**
    * Keeps the periodic timer running only while a plan runs or a request waits, so that an idle
    * host sends nothing.
    */
-  #keepBeating(context: Context): void {
-    if (this.#isBeating || (!this.#plans.isRunning && this.#waiting.length === 0)) return;
-    this.#isBeating = true;
-    context.setTimer('beat', context.nowUs() + BEAT_US, { type: 'beat' });
+  #keepTicking(context: Context): void {
+    if (this.#isTicking || (!this.#plans.isRunning && this.#waiting.length === 0)) return;
+    this.#isTicking = true;
+    context.setTimer('beat', context.nowUs() + TICK_US, { type: 'beat' });
   }
 
   #answerWaiting(context: Context): void {
     if (this.#waiting.length === 0 || !this.#knowsHost(context)) return;
     const nowUs = context.nowUs();
-    const isReady = ({ untilUs }: Waiting): boolean => this.#hosts.isComplete() || untilUs <= nowUs;
+    const isReady = ({ untilUs }: WaitingRequest): boolean =>
+      this.#hosts.isComplete() || untilUs <= nowUs;
     const ready = this.#waiting.filter(isReady);
     this.#waiting = this.#waiting.filter((each) => !isReady(each));
     for (const waiting of ready) this.#answer(waiting, context);
   }
 
-  #answer({ question, untilUs }: Waiting, context: Context): void {
+  #answer({ question, untilUs }: WaitingRequest, context: Context): void {
     const nowUs = context.nowUs();
     // A report from before the question may lack a VM, which an evacuation would leave in silence.
     const askedUs = untilUs - ANSWER_WITHIN_US;
@@ -328,7 +334,7 @@ class PlacementActor {
     context.effect(() => this.#records.put(plan, stored));
   }
 
-  #plan(question: Proposing, cluster: Cluster, context: Context): void {
+  #plan(question: ProposeRequest, cluster: Cluster, context: Context): void {
     const { goal, done } = question;
     const { solver } = this.#options;
     const searched = searchPlan(goal, cluster);
@@ -337,19 +343,19 @@ class PlacementActor {
     if (!task) return this.#check({ question, cluster, planned: searched.value }, context);
     this.#isSolving = true;
     const solved = context.completion<Solution | null>((outcome) => {
-      const planned = outcome.ok && outcome.value ? task.conclude(outcome.value) : searched.value;
+      const planned = outcome.ok && outcome.value ? task.toPlan(outcome.value) : searched.value;
       return { type: 'solved', question, cluster, planned };
     });
     context.effect(() => solver(task.model, solved));
   }
 
-  #check({ question, cluster, planned }: Draft, context: Context): void {
+  #check({ question, cluster, planned }: DraftPlan, context: Context): void {
     const needsChecks = planned.steps.some((step) => canCheck(cluster, step));
     if (needsChecks) this.#checks.begin(question, cluster, planned, context);
     else this.#propose(question, planned, context);
   }
 
-  #propose({ goal, done }: Proposing, planned: PlannedSteps, context: Context): void {
+  #propose({ goal, done }: ProposeRequest, planned: PlannedSteps, context: Context): void {
     const plan = this.#plans.propose(
       randomHex(this.#options.random, 4),
       goal,
@@ -359,26 +365,31 @@ class PlacementActor {
     context.effect(() => done(succeeded(plan)));
   }
 
-  #order({ from, move }: PlanOrder, context: Context): void {
+  #order({ from, migration }: PlanOrder, context: Context): void {
     const { self } = this.#options;
     if (from !== self)
-      return context.effect(() => this.#send(from, { type: 'moveOrder', ...move }));
-    this.#stepOrder({ type: 'order', move, planner: self }, context);
+      return context.effect(() => this.#send(from, { type: 'moveOrder', ...migration }));
+    this.#stepOrder({ type: 'order', migration, planner: self }, context);
   }
 
   #stepOrder(input: OrderInput, context: Context): void {
-    const { planner, move } = input;
-    const report = this.#moves.step(input, context);
-    if (planner === this.#options.self) return this.#reported(planner, move, report, context);
-    context.effect(() => this.#send(planner, { ...move, type: 'moveReport', report }));
+    const { planner, migration } = input;
+    const report = this.#orderedMigrations.step(input, context);
+    if (planner === this.#options.self) return this.#onReport(planner, migration, report, context);
+    context.effect(() => this.#send(planner, { ...migration, type: 'moveReport', report }));
   }
 
-  #reported(source: string, attempt: Attempt, report: MoveReport, context: Context): void {
+  #onReport(
+    source: string,
+    attempt: Attempt,
+    report: PlannedMigrationReport,
+    context: Context,
+  ): void {
     this.#plans.report(source, attempt, report);
     if (report.type !== 'moved') return;
     // A migration of the plan has finished. Fire the timer now so that the next one starts, or the
     // link would stay idle until the next regular tick.
-    this.#isBeating = true;
+    this.#isTicking = true;
     context.setTimer('beat', context.nowUs(), { type: 'beat' });
   }
 

@@ -13,9 +13,9 @@ const PREFIX = 'plans/';
  * A VM that a plan cannot move has a reason for every host that refuses it. Only this many reasons
  * are stored, to keep the record small.
  */
-const REFUSALS_KEPT = 4;
+const STORED_REFUSALS_MAX = 4;
 /** Likewise for a migration's warnings, all of which are in its source's log. */
-const WARNINGS_KEPT = 2;
+const STORED_WARNINGS_MAX = 2;
 
 export class PlanRecords {
   readonly #storage: Storage;
@@ -28,13 +28,13 @@ export class PlanRecords {
   put(plan: Plan, done: Completion<void>): void {
     this.#saved.set(plan.id, plan);
     const stays = plan.stays.map((stay) => {
-      return { ...stay, refusals: stay.refusals.slice(0, REFUSALS_KEPT) };
+      return { ...stay, refusals: stay.refusals.slice(0, STORED_REFUSALS_MAX) };
     });
-    const moves = plan.moves.map((move) => ({
-      ...move,
-      warnings: move.warnings?.slice(0, WARNINGS_KEPT),
+    const migrations = plan.moves.map((migration) => ({
+      ...migration,
+      warnings: migration.warnings?.slice(0, STORED_WARNINGS_MAX),
     }));
-    const value = new TextEncoder().encode(JSON.stringify({ ...plan, moves, stays }));
+    const value = new TextEncoder().encode(JSON.stringify({ ...plan, moves: migrations, stays }));
     this.#storage.put(`${PREFIX}${plan.id}`, value, (outcome) => {
       // `save` skips a plan that is the same object as in `#saved`. After a failed write, put a
       // copy there, so that the next `save` writes the plan again.

@@ -3,19 +3,19 @@ import { z } from 'zod';
 import type { VmRules } from '../../ports/placement.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
-import { checked } from '../schemas.ts';
+import { validate } from '../schemas.ts';
 
-const word = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
+const identifierSchema = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
 
 const schema: z.ZodType<VmRules> = z.strictObject({
-  requires: z.record(word, z.array(word).min(1).max(20)),
-  near: z.record(word, z.number().positive().max(60_000)),
+  requires: z.record(identifierSchema, z.array(identifierSchema).min(1).max(20)),
+  near: z.record(identifierSchema, z.number().positive().max(60_000)),
   ties: z
     .array(
       z.strictObject({
         type: z.enum(['apart', 'together', 'spread']),
-        group: word,
-        zone: word,
+        group: identifierSchema,
+        zone: identifierSchema,
         count: z.number().int().min(1).max(1_000),
       }),
     )
@@ -32,5 +32,5 @@ const JSON_MAX = 10_000;
 /** Parses a VM's placement rules. Throws `ERR_DWCP_USAGE`, naming what is wrong. */
 export function parseRules(json: string): VmRules {
   const hint = 'See the available rules with: dwcp vm set --help';
-  return checked(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);
+  return validate(schema, json.length > JSON_MAX ? null : readJson(json), 'rules of a VM', hint);
 }

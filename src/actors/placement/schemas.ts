@@ -4,8 +4,8 @@ import { z } from 'zod';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import {
   type GroupMove,
-  MOVE_STATES,
   PLACEMENT_RULES,
+  PLANNED_MIGRATION_STATES,
   type PlacementProblem,
   type Plan,
   type PlanGoal,
@@ -18,9 +18,10 @@ import { cpuFromWire } from './cpu-bits.ts';
 const LIST_MAX = 10_000;
 
 /** Protobuf decodes a missing string as empty; convert that to null. */
-const textOrNull = text.nullish().transform((said) => said || null);
+const textOrNull = text.nullish().transform((input) => input || null);
 const listOf = <T extends z.ZodType>(entry: T) => z.array(entry).max(LIST_MAX);
-const orNull = <T extends z.ZodType>(value: T) => value.nullish().transform((said) => said ?? null);
+const orNull = <T extends z.ZodType>(value: T) =>
+  value.nullish().transform((input) => input ?? null);
 
 export const problemSchema: z.ZodType<PlacementProblem> = z.object({
   code: name,
@@ -39,7 +40,13 @@ export const goalSchema: z.ZodType<PlanGoal> = z.object({
   disks: z.enum(DISK_POLICIES).optional(),
 });
 
-const way = { vm: name, from: name, to: name, memoryBytes: amount, state: z.enum(MOVE_STATES) };
+const routeFields = {
+  vm: name,
+  from: name,
+  to: name,
+  memoryBytes: amount,
+  state: z.enum(PLANNED_MIGRATION_STATES),
+};
 
 const estimate = z.object({
   basis: z.enum(RATE_BASES),
@@ -63,7 +70,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
   operator: textOrNull,
   moves: listOf(
     z.object({
-      ...way,
+      ...routeFields,
       problem: orNull(problemSchema),
       estimate: estimate.optional(),
       retries: amount.optional(),
@@ -75,17 +82,17 @@ export const planSchema: z.ZodType<Plan> = z.object({
   stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
 });
 
-const groupMove = z.object({
-  ...way,
+const clusterMigration = z.object({
+  ...routeFields,
   migrationId: textOrNull,
   planId: textOrNull,
   operator: textOrNull,
   ageMs: amount,
 });
 
-export const groupMoveSchema: z.ZodType<GroupMove> = groupMove;
+export const clusterMigrationSchema: z.ZodType<GroupMove> = clusterMigration;
 
-const migrationFacts: z.ZodType<MigrationFacts> = groupMove.extend({
+const migrationFacts: z.ZodType<MigrationFacts> = clusterMigration.extend({
   profile: orNull(
     z.object({
       filledBytes: amount,

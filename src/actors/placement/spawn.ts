@@ -2,24 +2,24 @@
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import { NO_LIMITS, type VmRules } from '../../ports/placement.ts';
 import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
-import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
 import { capacityGauge } from './capacity-gauge.ts';
 import { Drains } from './drains.ts';
 import { LinkRates } from './link-rates.ts';
 import { MigrationHistory } from './migration-history.ts';
-import { type HostCapacity, type OwnFactsParts, ownFacts } from './own-facts.ts';
-import { type PlacementNews, type PlacementOptions, placementActor } from './placement.ts';
+import { type HostCapacity, type OwnFactsDependencies, ownFacts } from './own-facts.ts';
+import { type PlacementActorMessage, type PlacementOptions, placementActor } from './placement.ts';
 import { RULES } from './rules-json.ts';
 
-export interface PlacementParts
-  extends Pick<OwnFactsParts, 'self' | 'labels'>,
+export interface PlacementDependencies
+  extends Pick<OwnFactsDependencies, 'self' | 'labels'>,
     Pick<
       PlacementOptions,
       'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver' | 'wallMs'
     >,
-    Pick<ShelfParts, 'applied'> {
+    Pick<ShelfDependencies, 'applied'> {
   readonly options: Pick<
     StartNodeOptions,
     'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth'
@@ -32,7 +32,7 @@ export interface PlacementParts
 }
 
 export interface SpawnedPlacement {
-  readonly actor: ActorRef<PlacementNews>;
+  readonly actor: ActorRef<PlacementActorMessage>;
   readonly plans: PlanTable;
   readonly rules: Shelf<VmRules>;
   readonly drains: Drains;
@@ -42,26 +42,29 @@ export interface SpawnedPlacement {
 
 const PREFIX = 'placement';
 
-export function spawnPlacement(host: ActorHost, parts: PlacementParts): SpawnedPlacement {
-  const { peers, links, router, options } = parts;
+export function spawnPlacement(
+  host: ActorHost,
+  dependencies: PlacementDependencies,
+): SpawnedPlacement {
+  const { peers, links, router, options } = dependencies;
   const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
-  const rules = new Shelf(parts, RULES);
-  const drains = new Drains(parts);
-  parts.view.isDrained = (name) => drains.has(name);
+  const rules = new Shelf(dependencies, RULES);
+  const drains = new Drains(dependencies);
+  dependencies.view.isDrained = (name) => drains.has(name);
   const history = new MigrationHistory();
-  const rates = new LinkRates(parts.view, history, migrationBandwidth);
+  const rates = new LinkRates(dependencies.view, history, migrationBandwidth);
   const limits = { ...NO_LIMITS, ...options.placement };
-  const movesMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
-  const gauge = capacityGauge(parts.view, parts.capacity);
-  const { probe } = parts.capacity();
-  const own = { ...parts, limits, movesMax, plans, history, rates, gauge, probe };
+  const migrationsMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
+  const gauge = capacityGauge(dependencies.view, dependencies.capacity);
+  const { probe } = dependencies.capacity();
+  const own = { ...dependencies, limits, migrationsMax, plans, history, rates, gauge, probe };
   // The configuration may still list a host that was removed or replaced.
   const isMember = (id: string): boolean =>
-    parts.applied.machine.hosts.has(id) || parts.view.links.has(id);
+    dependencies.applied.machine.hosts.has(id) || dependencies.view.links.has(id);
   const actor = host.spawn(
     placementActor({
-      ...parts,
+      ...dependencies,
       plans,
       probe,
       rules: () => rules.all(),

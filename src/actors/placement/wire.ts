@@ -2,12 +2,12 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
-import { readRemarks } from '../../protocols/migration/remarks.ts';
+import { readWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type { Attempt, OrderedMove } from '../../protocols/placement/plans/orders.ts';
+import type { Attempt, OrderedMigration } from '../../protocols/placement/plans/orders.ts';
 import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
 import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
-import type { MoveReport } from '../../protocols/placement/plans/plan-run.ts';
+import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { amount, name } from '../schemas.ts';
 import { cpuToWire } from './cpu-bits.ts';
 import { hostReplySchema, problemSchema } from './schemas.ts';
@@ -15,13 +15,13 @@ import { hostReplySchema, problemSchema } from './schemas.ts';
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
-  | ({ readonly type: 'moveOrder' } & OrderedMove)
-  | ({ readonly type: 'moveReport'; readonly report: MoveReport } & Attempt)
+  | ({ readonly type: 'moveOrder' } & OrderedMigration)
+  | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & Attempt)
   | ({ readonly type: 'checkOrder' } & CheckOrder)
   | ({ readonly type: 'checkReport'; readonly report: CheckReport } & CheckOrder);
 
 /** Asks a VM's host for a dry run. `id` names the checks of one plan. */
-export interface CheckOrder extends Pick<OrderedMove, 'vm' | 'to' | 'disks'> {
+export interface CheckOrder extends Pick<OrderedMigration, 'vm' | 'to' | 'disks'> {
   readonly id: string;
 }
 
@@ -34,7 +34,7 @@ const orderSchema = attemptSchema.extend({
   isWithdrawn: z.boolean(),
 });
 const checkSchema = z.object({ id: name, vm: name, to: name });
-const passedSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
+const passedCheckSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
 const stateSchema = z.enum(['moving', 'moved', 'busy']);
 
 export function encodePlacement(message: PlacementMessage): Uint8Array {
@@ -89,22 +89,22 @@ function checkToWire(report: CheckReport): dwcp.CheckReport.$Properties {
 function checkFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
   const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
   if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
-  const { diskBytes, ...space } = passedSchema.parse(wire);
-  const { warnings } = readRemarks({ warnings: wire.warnings });
+  const { diskBytes, ...space } = passedCheckSchema.parse(wire);
+  const { warnings } = readWarnings({ warnings: wire.warnings });
   return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
-function disksFromWire(disks: string | null | undefined): Pick<OrderedMove, 'disks'> {
+function disksFromWire(disks: string | null | undefined): Pick<OrderedMigration, 'disks'> {
   return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
 }
 
 function replyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
-  const { vms, links, moves, machine, plans, cpuFeatures = {} } = facts;
+  const { vms, links, moves: migrations, machine, plans, cpuFeatures = {} } = facts;
   return {
     ...facts,
     vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
     links: [...links],
-    moves: [...moves],
+    moves: [...migrations],
     machine: wordsToWire(machine),
     cpuFeatures: wordsToWire(cpuFeatures),
     plans: plans.map(({ id, leaving, into }) => ({ id, leaving: [...leaving], into: [...into] })),
@@ -144,13 +144,13 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   }
   if (!moveReport) return null;
   const { state, errorCode: code, errorMessage: message, errorHint: hint } = moveReport;
-  const report: MoveReport =
+  const report: PlannedMigrationReport =
     state === 'failed' || (state === 'moved' && code)
       ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
       : { type: stateSchema.parse(state) };
   const downtimeMs = amount.nullable().parse(moveReport.downtimeMs ?? null);
   const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
-  const { warnings } = readRemarks({ warnings: moveReport.warnings });
+  const { warnings } = readWarnings({ warnings: moveReport.warnings });
   const warned = report.type === 'moved' && warnings.length > 0 && { warnings };
   return {
     type: 'moveReport',

@@ -15,7 +15,7 @@ export class ReplicaBatch {
   #commands: Command[] = [];
   #origins: number[] = [];
   #bytes = 0;
-  #answered = 0;
+  #answeredCount = 0;
   #rejected = new Map<number, RejectedProposal[]>();
 
   get count(): number {
@@ -51,13 +51,13 @@ export class ReplicaBatch {
   }
 
   #next(requestId: number): number {
-    const at = this.#answered;
+    const at = this.#answeredCount;
     const origin = this.#origins[at];
     assert(
       origin !== undefined && this.#commands[at]?.requestId === requestId,
       `the core answers command ${requestId} in order`,
     );
-    this.#answered += 1;
+    this.#answeredCount += 1;
     return origin;
   }
 
@@ -66,11 +66,11 @@ export class ReplicaBatch {
    * grouped by the replica that sent them.
    */
   end(): ReadonlyMap<number, readonly RejectedProposal[]> {
-    assert(this.#answered === this.#commands.length, 'the core answers every command');
+    assert(this.#answeredCount === this.#commands.length, 'the core answers every command');
     this.#commands = [];
     this.#origins = [];
     this.#bytes = 0;
-    this.#answered = 0;
+    this.#answeredCount = 0;
     const rejected = this.#rejected;
     if (rejected.size > 0) this.#rejected = new Map();
     return rejected;
@@ -78,7 +78,7 @@ export class ReplicaBatch {
 }
 
 /** Packs commands for a remote leader into messages of at most about `messageBytes`. */
-export function forwarded(
+export function packForwardedCommands(
   group: string,
   commands: readonly Command[],
   messageBytes: number,

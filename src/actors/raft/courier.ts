@@ -27,7 +27,7 @@ export interface CourierOptions extends Pick<ReplicaOptions, 'group' | 'send' | 
   readonly isKnown: (peer: string) => boolean;
 }
 
-interface Passage {
+interface SnapshotTransfer {
   readonly digest: string;
   phase: 'underWay' | 'done' | 'failed';
 }
@@ -36,7 +36,7 @@ interface Passage {
  * Snapshots up to this size (two Raft chunks) stay on the control connection, because a bulk
  * transfer would save no round trips.
  */
-const SMALL_BYTES = 256 << 10;
+const INLINE_SNAPSHOT_BYTES_MAX = 256 << 10;
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
 export class SnapshotCourier implements ActorRef<ReplicaMessage> {
@@ -48,8 +48,8 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
    * The followers that said they can receive a snapshot by bulk transfer. The value is the latest
    * such transfer to that follower, or null if there was none.
    */
-  readonly #deliveries = new Map<string, Passage | null>();
-  #collection: Passage | null = null;
+  readonly #deliveries = new Map<string, SnapshotTransfer | null>();
+  #collection: SnapshotTransfer | null = null;
 
   constructor(
     options: CourierOptions,
@@ -81,7 +81,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     }
     const chunk =
       snapshotChunk?.offset === 0 && this.#deliveries.has(peer)
-        ? this.#largeChunkIn(envelope)
+        ? this.#decodeLargeSnapshotChunk(envelope)
         : null;
     if (chunk === null) return send(peer, envelope);
     const delivery = this.#deliveries.get(peer);
@@ -90,7 +90,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     else if (delivery.phase === 'done') send(peer, withData(envelope, null));
   }
 
-  #largeChunkIn(envelope: dwcp.IEnvelope): SnapshotChunk | null {
+  #decodeLargeSnapshotChunk(envelope: dwcp.IEnvelope): SnapshotChunk | null {
     const { from, to } = envelope.raftMessage ?? {};
     const decoded = decodeRaft(envelope, {
       group: this.#options.group,
@@ -100,12 +100,12 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     const message = decoded.ok && decoded.value?.type === 'message' ? decoded.value.message : null;
     if (message?.type !== 'snapshotChunk') return null;
     const { sizeBytes } = message.snapshot;
-    return sizeBytes > SMALL_BYTES && sizeBytes <= BYTES_MAX ? message : null;
+    return sizeBytes > INLINE_SNAPSHOT_BYTES_MAX && sizeBytes <= BYTES_MAX ? message : null;
   }
 
   #deliver(peer: string, envelope: dwcp.IEnvelope, { snapshot }: SnapshotChunk): void {
     const { log, carrier, send } = this.#options;
-    const delivery: Passage = { digest: snapshot.digest, phase: 'underWay' };
+    const delivery: SnapshotTransfer = { digest: snapshot.digest, phase: 'underWay' };
     this.#deliveries.set(peer, delivery);
     const ended: Completion<void> = (outcome) => {
       if (!outcome.ok) return this.#fail(peer, delivery, outcome.error);
@@ -113,7 +113,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
       send(peer, withData(envelope, null));
     };
     log.readSnapshot(snapshot, 0, snapshot.sizeBytes, (read) => {
-      if (read.ok) carrier.deliver(peer, nameFor(envelope), read.value, ended);
+      if (read.ok) carrier.deliver(peer, transferNameFor(envelope), read.value, ended);
       else ended(read);
     });
   }
@@ -124,9 +124,9 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
    */
   #collect(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
     if (this.#collection?.digest === digest || this.#collection?.phase === 'underWay') return;
-    const collection: Passage = { digest, phase: 'underWay' };
+    const collection: SnapshotTransfer = { digest, phase: 'underWay' };
     this.#collection = collection;
-    this.#options.carrier.collect(peer, nameFor(envelope), (outcome) => {
+    this.#options.carrier.collect(peer, transferNameFor(envelope), (outcome) => {
       if (!outcome.ok) return this.#fail(peer, collection, outcome.error);
       collection.phase = 'done';
       if (outcome.value === null) return;
@@ -138,8 +138,8 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     });
   }
 
-  #fail(peer: string, passage: Passage, { code, message }: DwcpError): void {
-    passage.phase = 'failed';
+  #fail(peer: string, transfer: SnapshotTransfer, { code, message }: DwcpError): void {
+    transfer.phase = 'failed';
     this.#options.report?.(
       { peer, code },
       `bulk transfer of a snapshot failed, using the control connection instead: ${message}`,
@@ -147,7 +147,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
   }
 }
 
-function nameFor({ raftMessage }: dwcp.IEnvelope): string {
+function transferNameFor({ raftMessage }: dwcp.IEnvelope): string {
   return `for-${raftMessage?.to}`;
 }
 

@@ -14,10 +14,10 @@ export class ReplicaDisk {
    * Outgoing messages that wait for a disk write, in the order in which the Raft state machine
    * emitted them.
    */
-  #held: Send[] = [];
-  #asked = 0;
+  #waitingSends: Send[] = [];
+  #requestedWrites = 0;
   #completed = 0;
-  #askedToken = 0;
+  #requestedToken = 0;
   #durableToken = 0;
 
   constructor(log: RaftLog, transmit: (message: Message) => void) {
@@ -31,11 +31,11 @@ export class ReplicaDisk {
    */
   write(write: RaftWrite, completion: (ordinal: number) => Completion<void>): void {
     if ('token' in write) {
-      assert(write.token === this.#askedToken + 1, `write ${write.token} is the next one`);
-      this.#askedToken = write.token;
+      assert(write.token === this.#requestedToken + 1, `write ${write.token} is the next one`);
+      this.#requestedToken = write.token;
     }
-    this.#asked += 1;
-    this.#log.write(write, completion(this.#asked));
+    this.#requestedWrites += 1;
+    this.#log.write(write, completion(this.#requestedWrites));
   }
 
   /**
@@ -54,15 +54,18 @@ export class ReplicaDisk {
   send(send: Send): void {
     if (send.after === null || send.after <= this.#durableToken) this.#transmit(send.message);
     else {
-      assert(send.after <= this.#askedToken, 'a message waits only for a write that was issued');
-      this.#held.push(send);
+      assert(
+        send.after <= this.#requestedToken,
+        'a message waits only for a write that was issued',
+      );
+      this.#waitingSends.push(send);
     }
   }
 
   #release(): void {
-    const held = this.#held;
+    const held = this.#waitingSends;
     if (held.length === 0) return;
-    this.#held = [];
+    this.#waitingSends = [];
     for (const send of held) this.send(send);
   }
 }

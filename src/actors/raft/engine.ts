@@ -11,13 +11,17 @@ import { succeeded } from '../../util/errors.ts';
 import type { AppliedHooks } from '../consensus/applied-log.ts';
 import {
   type Engine,
-  type EngineParts,
+  type EngineDependencies,
   type EngineWiring,
-  type EraPlace,
+  type EraMembership,
   groupOf,
   type OpenedEngine,
 } from '../consensus/engine.ts';
-import { keepInitialVoters, keepSeat, type OwnerSeat } from '../consensus/owner-records.ts';
+import {
+  type StoredReplicaIdentity,
+  saveReplicaIdentity,
+  storeInitialVoters,
+} from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
 import { SnapshotCourier } from './courier.ts';
 import { followerActor } from './following/follower.ts';
@@ -26,33 +30,36 @@ import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
-export interface RaftParts extends EngineParts {
+export interface RaftDependencies extends EngineDependencies {
   /** Opens the Raft log. The replica that uses the log closes it. */
   readonly openRaftLog: OpenRaftLog;
 }
 
-type RaftOptions = RaftParts & EraPlace & EngineWiring;
+type RaftOptions = RaftDependencies & EraMembership & EngineWiring;
 
-export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
-  const { initialVoters, first, namesake, seat } = place;
+export const raftEngine: Engine<RaftDependencies> = (dependencies, place, done) => {
+  const { initialVoters, first, namesake, replicaIdentity } = place;
   const voters = first.hosts.list().filter((host) => host.seat === 'voter');
-  const own = seat ?? voters.find(({ host, number }) => host === parts.host && number !== namesake);
-  if (own === undefined) return done(succeeded(following(parts, place, null)));
-  const identity = { group: groupOf(initialVoters, parts.digest), replica: own.number };
-  const initialState = seat === null ? founder(voters.map(({ number }) => number)) : joiner();
-  parts.openRaftLog(first.charter.era.number, identity, initialState, (opened) => {
+  const own =
+    replicaIdentity ??
+    voters.find(({ host, number }) => host === dependencies.host && number !== namesake);
+  if (own === undefined) return done(succeeded(followerEngine(dependencies, place, null)));
+  const identity = { group: groupOf(initialVoters, dependencies.digest), replica: own.number };
+  const initialState =
+    replicaIdentity === null ? founder(voters.map(({ number }) => number)) : joiner();
+  dependencies.openRaftLog(first.eraVoting.era.number, identity, initialState, (opened) => {
     if (!opened.ok) return done(opened);
     const log = opened.value;
-    if (seat !== null && !hasVote(log.restored, seat.number))
-      return done(succeeded(following(parts, place, log)));
+    if (replicaIdentity !== null && !hasVote(log.restored, replicaIdentity.number))
+      return done(succeeded(followerEngine(dependencies, place, log)));
     const voting: OpenedEngine = {
       number: own.number,
-      isOfNamesake: ({ hosts }) => hosts.numberOf(parts.host) !== own.number,
+      isOfNamesake: ({ hosts }) => hosts.numberOf(dependencies.host) !== own.number,
       spawn: (wiring) =>
         spawnOwnReplica(
-          { ...parts, ...place, ...wiring },
+          { ...dependencies, ...place, ...wiring },
           initialVoters,
-          seat,
+          replicaIdentity,
           log,
           wiring.log.hooks(),
         ),
@@ -61,12 +68,16 @@ export const raftEngine: Engine<RaftParts> = (parts, place, done) => {
   });
 };
 
-function following(parts: RaftParts, place: EraPlace, log: OpenedRaftLog | null): OpenedEngine {
+function followerEngine(
+  dependencies: RaftDependencies,
+  place: EraMembership,
+  log: OpenedRaftLog | null,
+): OpenedEngine {
   return {
-    number: place.seat?.number ?? null,
+    number: place.replicaIdentity?.number ?? null,
     isOfNamesake: ({ hosts }) =>
-      place.namesake !== null && hosts.numberOf(parts.host) === place.namesake,
-    spawn: (wiring) => new Following({ ...parts, ...place, ...wiring }, log).member,
+      place.namesake !== null && hosts.numberOf(dependencies.host) === place.namesake,
+    spawn: (wiring) => new NonVotingHost({ ...dependencies, ...place, ...wiring }, log).member,
   };
 }
 
@@ -81,7 +92,7 @@ function hasVote({ snapshot, entries }: Restored, number: number): boolean {
 function spawnOwnReplica(
   options: RaftOptions,
   initialVoters: readonly string[],
-  seat: OwnerSeat | null,
+  replicaIdentity: StoredReplicaIdentity | null,
   log: OpenedRaftLog,
   hooks: AppliedHooks,
 ): ActorRef<ReplicaMessage> {
@@ -100,7 +111,9 @@ function spawnOwnReplica(
       report,
       ...hooks,
       reconfiguration: hooks.application,
-      ...(seat === null ? {} : { number: seat.number, numbers: seat.hosts }),
+      ...(replicaIdentity === null
+        ? {}
+        : { number: replicaIdentity.number, numbers: replicaIdentity.hosts }),
     });
   const { carrier } = log;
   if (carrier === undefined) return spawn(options.send);
@@ -112,7 +125,7 @@ function spawnOwnReplica(
 }
 
 /** Runs a non-voting host, and starts its replica if it is promoted. */
-class Following {
+class NonVotingHost {
   readonly member: Member;
   readonly #options: RaftOptions;
   #initialVoters: readonly string[];
@@ -123,7 +136,7 @@ class Following {
 
   constructor(options: RaftOptions, log: OpenedRaftLog | null) {
     this.#options = options;
-    const { initialVoters, seat } = options;
+    const { initialVoters, replicaIdentity } = options;
     this.#initialVoters = initialVoters;
     const { digest, random, send, report } = options;
     const hooks = options.log.hooks();
@@ -135,27 +148,27 @@ class Following {
       report,
       application: hooks.application,
       group: initialVoters.length === 0 ? null : groupOf(initialVoters, digest),
-      onInitialVoters: (named) => this.#heardOf(named),
+      onInitialVoters: (initialVoters) => this.#learnInitialVoters(initialVoters),
       onStatus: hooks.onStatus,
       onApplied: (index) => {
         hooks.onApplied(index);
-        this.#lookForSeat();
+        this.#checkForPromotion();
       },
     });
     this.member = new Member(options.actors.spawn(follower));
-    if (log !== null && seat !== null) this.#learn(seat, log);
+    if (log !== null && replicaIdentity !== null) this.#startLearner(replicaIdentity, log);
   }
 
-  #heardOf(initialVoters: readonly string[]): void {
+  #learnInitialVoters(initialVoters: readonly string[]): void {
     if (this.#initialVoters.length > 0) return;
     this.#initialVoters = initialVoters;
     this.#options.log.machine.hosts.bootstrapWith(initialVoters);
-    keepInitialVoters(this.#options.storage, initialVoters, (kept) => {
-      if (!kept.ok) this.#options.onHalt(kept.error);
+    storeInitialVoters(this.#options.storage, initialVoters, (stored) => {
+      if (!stored.ok) this.#options.onHalt(stored.error);
     });
   }
 
-  #lookForSeat(): void {
+  #checkForPromotion(): void {
     const { machine } = this.#options.log;
     const { hosts } = machine;
     const own = hosts.get(this.#options.host);
@@ -167,31 +180,38 @@ class Following {
     this.#hasReplica = true;
     const { storage, digest, openRaftLog, onHalt } = this.#options;
     const { number } = own;
-    const era = this.#options.first.charter.era.number;
-    const seat = {
+    const era = this.#options.first.eraVoting.era.number;
+    const replicaIdentity = {
       era,
       number,
-      hosts: hosts.list().map(({ host, number: its }) => ({ host, number: its })),
+      hosts: hosts.list().map(({ host, number: hostNumber }) => ({ host, number: hostNumber })),
     };
-    keepSeat(storage, seat, (kept) => {
-      if (!kept.ok) return onHalt(kept.error);
+    saveReplicaIdentity(storage, replicaIdentity, (stored) => {
+      if (!stored.ok) return onHalt(stored.error);
       const identity = { group: groupOf(this.#initialVoters, digest), replica: number };
       openRaftLog(era, identity, joiner(), (log) => {
-        if (log.ok) this.#learn(seat, log.value);
+        if (log.ok) this.#startLearner(replicaIdentity, log.value);
         else onHalt(log.error);
       });
     });
   }
 
-  #learn(seat: OwnerSeat, log: OpenedRaftLog): void {
+  #startLearner(replicaIdentity: StoredReplicaIdentity, log: OpenedRaftLog): void {
     this.#hasReplica = true;
     const { host } = this.#options;
     const hooks = this.#options.log.successor(
       this.#initialVoters,
-      ({ hosts }) => hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === seat.number,
-      () => this.#options.actors.stop(this.member.votes()),
+      ({ hosts }) =>
+        hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === replicaIdentity.number,
+      () => this.#options.actors.stop(this.member.promoteLearner()),
     );
-    const replica = spawnOwnReplica(this.#options, this.#initialVoters, seat, log, hooks);
-    this.member.learns(replica);
+    const replica = spawnOwnReplica(
+      this.#options,
+      this.#initialVoters,
+      replicaIdentity,
+      log,
+      hooks,
+    );
+    this.member.setLearner(replica);
   }
 }

@@ -19,7 +19,7 @@ export class ReplicaGuard {
     this.#lastIndex = Math.max(snapshot.index, entries.at(-1)?.index ?? 0);
   }
 
-  wrote({ entries, snapshot }: Persist): void {
+  onPersist({ entries, snapshot }: Persist): void {
     const last = entries.at(-1)?.index ?? snapshot?.index;
     if (last !== undefined) this.#lastIndex = last;
   }
@@ -34,34 +34,34 @@ export class ReplicaGuard {
   }
 
   /** Describes why the message is impossible, or returns null if it is plausible. */
-  lieIn(message: Message): string | null {
+  implausibilityOf(message: Message): string | null {
     if (message.term !== this.#ledTerm) return null;
     if (isFromLeader(message)) return `a second leader in term ${message.term}`;
     switch (message.type) {
       case 'heartbeatReply':
-        return this.#lieInEcho(message.round, 0);
+        return this.#implausibilityOfReply(message.round, 0);
       case 'appendReply':
-        return this.#lieInEcho(message.round, message.matchIndex ?? 0);
+        return this.#implausibilityOfReply(message.round, message.matchIndex ?? 0);
       case 'snapshotReply':
-        return this.#lieInEcho(message.round, message.installed ? message.index : 0);
+        return this.#implausibilityOfReply(message.round, message.installed ? message.index : 0);
       default:
         return null;
     }
   }
 
-  #lieInEcho(round: number, heldIndex: number): string | null {
+  #implausibilityOfReply(round: number, heldIndex: number): string | null {
     if (round > this.#round) return `a reply to heartbeat round ${round}, which never began`;
     if (heldIndex > this.#lastIndex) return `entry ${heldIndex}, which is not in the leader's log`;
     return null;
   }
 }
 
-type FromLeader = Extract<
+type LeaderMessage = Extract<
   Message,
   { readonly type: 'appendRequest' | 'heartbeat' | 'snapshotOffer' | 'snapshotChunk' }
 >;
 
-function isFromLeader(message: Message): message is FromLeader {
+function isFromLeader(message: Message): message is LeaderMessage {
   const { type } = message;
   return (
     type === 'appendRequest' ||

@@ -6,7 +6,7 @@
 
 import type { Application } from '../../protocols/consensus/application.ts';
 import { DIGEST_EVERY_ENTRIES } from '../../protocols/consensus/digests.ts';
-import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import type { HashedData } from '../../protocols/consensus/hashing.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import { tailOf } from '../../protocols/raft/raft.ts';
 import { SessionMachine } from '../../protocols/raft/session-machine.ts';
@@ -20,13 +20,13 @@ export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' |
 export interface MachineDriver {
   /** Starts reading a snapshot. The driver must then call `restored`, or halt the replica. */
   readonly load: (snapshot: Snapshot) => void;
-  readonly save: (at: SnapshotPlace, parts: readonly Uint8Array[]) => void;
+  readonly save: (at: SnapshotMetadata, parts: readonly Uint8Array[]) => void;
   readonly applied: (index: number) => void;
   /** Asks for a call of `resume` in a later turn of the event loop. Without it, work never pauses. */
   readonly pause?: () => void;
 }
 
-export type SnapshotPlace = Pick<Snapshot, 'index' | 'term' | 'configuration'>;
+export type SnapshotMetadata = Pick<Snapshot, 'index' | 'term' | 'configuration'>;
 
 /** A replica that restarts or catches up may have a whole log to apply. */
 const PAUSE_EVERY_BYTES = 2 ** 20;
@@ -79,12 +79,12 @@ export class ReplicaMachine {
    * Restores the state from a snapshot that has been read. Returns false if `data` does not match
    * the snapshot's digest.
    */
-  restored(snapshot: Snapshot, { data, digest }: Hashed): boolean {
+  restored(snapshot: Snapshot, { data, digest }: HashedData): boolean {
     if (digest !== snapshot.digest) return false;
     this.#restoring = null;
     this.#sessions.restore(data);
     assert(this.appliedIndex === snapshot.index, 'a snapshot holds the state at its index');
-    this.#proposals.passed();
+    this.#proposals.isOvertakenBySnapshot();
     this.#driver.applied(snapshot.index);
     this.#run();
     return true;
@@ -134,7 +134,7 @@ export class ReplicaMachine {
       if (requestId !== null) this.#sessions.proposed(requestId, entry.index, entry.term);
     }
     const settled = this.#sessions.apply(entries);
-    for (const { requestId, outcome } of settled) this.#proposals.settled(requestId, outcome);
+    for (const { requestId, outcome } of settled) this.#proposals.onOutcome(requestId, outcome);
     this.#driver.applied(this.appliedIndex);
   }
 

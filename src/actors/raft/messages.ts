@@ -1,6 +1,6 @@
 /** The mailbox of a Raft replica: the commands that every engine takes, and Raft's own completions. */
 
-import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import type { HashedData } from '../../protocols/consensus/hashing.ts';
 import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
 import type { Input, Snapshot, TimerId } from '../../protocols/raft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
@@ -31,7 +31,7 @@ export type ReplicaInternal =
   | {
       readonly type: 'loaded';
       readonly snapshot: Snapshot;
-      readonly outcome: Outcome<Hashed>;
+      readonly outcome: Outcome<HashedData>;
     }
   /** The result of any other I/O that the Raft state machine requested, to be fed back into it. */
   | { readonly type: 'input'; readonly input: Input };

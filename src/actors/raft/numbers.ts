@@ -8,13 +8,13 @@ import type { HostTable } from '../../protocols/ownership/hosts.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
 import { replicaPath } from './wire.ts';
 
-const TOLD_MAX = 1024;
+const REPORTED_HOSTS_MAX = 1024;
 
 export class ReplicaNumbers {
   readonly #members: ReadonlyMap<string, number>;
   readonly #hosts: HostTable | null;
   /** The host names that peers reported, by number. */
-  readonly #told = new Map<number, string>();
+  readonly #reportedHosts = new Map<number, string>();
 
   /**
    * `hosts` is the replicated table of the cluster's hosts. If it is null, the membership is fixed
@@ -28,22 +28,23 @@ export class ReplicaNumbers {
   /** The host's latest number. A host that left and rejoined has a new one. */
   idOf(host: string): number | undefined {
     let newest = this.#hosts?.numberOf(host) ?? this.#members.get(host);
-    for (const [id, name] of this.#told) if (name === host && id > (newest ?? 0)) newest = id;
+    for (const [id, name] of this.#reportedHosts)
+      if (name === host && id > (newest ?? 0)) newest = id;
     return newest;
   }
 
   hostOf(id: number): string | null {
-    const known = this.#hosts?.hostOf(id) ?? this.#told.get(id);
-    if (known !== undefined) return known;
-    for (const [host, its] of this.#members) if (its === id) return host;
+    const knownHost = this.#hosts?.hostOf(id) ?? this.#reportedHosts.get(id);
+    if (knownHost !== undefined) return knownHost;
+    for (const [host, memberId] of this.#members) if (memberId === id) return host;
     return null;
   }
 
   /**
    * Whether replica `id` is a voter or a learner. Raft messages from any other host are refused.
    */
-  hasSeat(id: number): boolean {
-    if (this.#hosts === null || this.#told.has(id)) return true;
+  isVoterOrLearner(id: number): boolean {
+    if (this.#hosts === null || this.#reportedHosts.has(id)) return true;
     const host = this.#hosts.hostOf(id);
     return host !== null && this.#hosts.get(host)?.seat !== 'none';
   }
@@ -52,12 +53,14 @@ export class ReplicaNumbers {
    * Records the voters and learners that a peer named. The host table may lack one, or list it as
    * the host without a vote that it was before this host went offline. It may be the leader now.
    */
-  told(hosts: readonly dwcp.IRaftHost[]): void {
+  recordReportedHosts(hosts: readonly dwcp.IRaftHost[]): void {
     for (const { host, number } of hosts) {
-      if (!host || !Number.isSafeInteger(number) || this.#told.size >= TOLD_MAX) continue;
+      if (!host || !Number.isSafeInteger(number) || this.#reportedHosts.size >= REPORTED_HOSTS_MAX)
+        continue;
       const id = number ?? 0;
-      const listed = this.#hosts?.hostOf(id) ?? null;
-      if (listed === null || (listed === host && !this.hasSeat(id))) this.#told.set(id, host);
+      const registeredHost = this.#hosts?.hostOf(id) ?? null;
+      if (registeredHost === null || (registeredHost === host && !this.isVoterOrLearner(id)))
+        this.#reportedHosts.set(id, host);
     }
   }
 
@@ -70,7 +73,7 @@ export class ReplicaNumbers {
    * A message with the numbers of all voters and learners. Null while the cluster has only its
    * initial hosts, which every replica knows.
    */
-  telling(group: string, appliedIndex: number): dwcp.IEnvelope | null {
+  buildHostsMessage(group: string, appliedIndex: number): dwcp.IEnvelope | null {
     const table = this.#hosts;
     if (table === null || table.isBootstrapping) return null;
     const hosts = table.list().filter(({ seat }) => seat !== 'none');

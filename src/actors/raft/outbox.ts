@@ -10,7 +10,7 @@ export class ReplicaOutbox {
    * AppendEntries requests without entries, at most one per follower. They are delayed because a
    * request with entries may soon make them redundant.
    */
-  readonly #held = new Map<ReplicaId, AppendRequest>();
+  readonly #delayedAppends = new Map<ReplicaId, AppendRequest>();
 
   constructor(transmit: (message: Message) => void) {
     this.#transmit = transmit;
@@ -18,30 +18,30 @@ export class ReplicaOutbox {
 
   /** Whether any delayed message is waiting for {@link release}. */
   get holds(): boolean {
-    return this.#held.size > 0;
+    return this.#delayedAppends.size > 0;
   }
 
   send(message: Message): void {
-    const held = this.#held.get(message.to);
+    const held = this.#delayedAppends.get(message.to);
     if (held !== undefined) {
-      this.#held.delete(message.to);
-      if (!isSaidBy(message, held)) this.#transmit(held);
+      this.#delayedAppends.delete(message.to);
+      if (!isSupersededBy(message, held)) this.#transmit(held);
     }
     const isTelling = message.type === 'appendRequest' && message.entries.length === 0;
-    if (isTelling) this.#held.set(message.to, message);
+    if (isTelling) this.#delayedAppends.set(message.to, message);
     else this.#transmit(message);
   }
 
   release(): void {
-    for (const message of this.#held.values()) this.#transmit(message);
-    this.#held.clear();
+    for (const message of this.#delayedAppends.values()) this.#transmit(message);
+    this.#delayedAppends.clear();
   }
 }
 
 /**
  * Whether `message` makes the delayed append redundant, as a later append of the same term does.
  */
-function isSaidBy(message: Message, held: AppendRequest): boolean {
+function isSupersededBy(message: Message, held: AppendRequest): boolean {
   return (
     message.type === 'appendRequest' &&
     message.term === held.term &&

@@ -12,9 +12,9 @@
 import {
   encodeSessionCommand,
   NONCE_BYTES,
+  peekSequence,
   putRunCommand,
   SESSION_OVERHEAD_BYTES,
-  sequenceIn,
 } from '../../protocols/consensus/sessions/command.ts';
 import type { SessionLimits } from '../../protocols/consensus/sessions/table.ts';
 import type { ProposalOutcome } from '../../protocols/raft/session-machine.ts';
@@ -40,11 +40,11 @@ interface Proposal {
   data: Uint8Array;
   sentUs: number | null;
   /** A snapshot was installed while the command was in flight, so it may have run unobserved. */
-  passed: boolean;
+  isOvertakenBySnapshot: boolean;
   isOver: boolean;
 }
 
-const NOTHING = new Uint8Array();
+const EMPTY_BYTES = new Uint8Array();
 const TAKEN_KEPT = 1024;
 
 export class ReplicaProposals {
@@ -85,13 +85,13 @@ export class ReplicaProposals {
     if (this.#count === 0) return false;
     if (this.#session === null) return this.#opening === null || this.#opening.sentUs === null;
     if (this.#hasUnsent) return true;
-    return this.#waitingHead < this.#waiting.length && this.#hasRoom();
+    return this.#waitingHead < this.#waiting.length && this.#hasCapacity();
   }
 
   add(command: Uint8Array, deadlineUs: number | null, done: Completion<Uint8Array>): void {
     const { waiting, waitingBytes } = this.#limits;
     if (command.length > this.#commandBytesMax) {
-      return done(failed(tooLarge(command.length, this.#commandBytesMax)));
+      return done(failed(tooLargeError(command.length, this.#commandBytesMax)));
     }
     if (this.#count >= waiting || this.#bytes + command.length > waitingBytes) {
       const message = `the request was refused: too many earlier requests (${this.#count}, with ${this.#bytes} bytes) are waiting for the cluster to confirm them`;
@@ -103,9 +103,9 @@ export class ReplicaProposals {
       command,
       deadlineUs,
       done,
-      data: NOTHING,
+      data: EMPTY_BYTES,
       sentUs: null,
-      passed: false,
+      isOvertakenBySnapshot: false,
       isOver: false,
     });
   }
@@ -140,7 +140,7 @@ export class ReplicaProposals {
   #takeWaiting(session: number, commands: Command[], nowUs: number): void {
     const taken: Proposal[] = [];
     let bytes = 0;
-    while (this.#waitingHead < this.#waiting.length && this.#hasRoom()) {
+    while (this.#waitingHead < this.#waiting.length && this.#hasCapacity()) {
       const proposal = this.#waiting[this.#waitingHead];
       this.#waitingHead += 1;
       if (proposal === undefined || proposal.isOver) continue;
@@ -192,7 +192,7 @@ export class ReplicaProposals {
    * Whether another proposal may be sent. Both the bytes in flight and the span of unanswered
    * sequence numbers are limited, the latter to what the session's result cache can hold.
    */
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     const ahead = this.#sequence + 1 - this.#oldestSequence();
     if (ahead >= SESSION_LIMITS.answersPerSession) return false;
     return this.#inflightBytes === 0 || this.#inflightBytes < this.#limits.inflightBytes;
@@ -217,11 +217,11 @@ export class ReplicaProposals {
     if (this.#session === null) {
       return this.#opening !== null && isEqual(data, this.#opening.data) ? OPEN_REQUEST : null;
     }
-    const sequence = sequenceIn(this.#session, data);
+    const sequence = peekSequence(this.#session, data);
     return sequence !== null && this.#inflight.has(sequence) ? sequence : null;
   }
 
-  settled(requestId: number, outcome: ProposalOutcome): void {
+  onOutcome(requestId: number, outcome: ProposalOutcome): void {
     if (requestId === OPEN_REQUEST) {
       if (outcome.kind !== 'opened' || this.#session !== null) return;
       this.#session = outcome.session;
@@ -242,10 +242,10 @@ export class ReplicaProposals {
   #sessionLost(): void {
     this.#session = null;
     this.#opening = null;
-    const again: Proposal[] = [];
+    const proposalsToRetry: Proposal[] = [];
     for (const [sequence, proposal] of this.#inflight) {
-      if (!proposal.passed) {
-        again.push(proposal);
+      if (!proposal.isOvertakenBySnapshot) {
+        proposalsToRetry.push(proposal);
         continue;
       }
       this.#end(sequence, proposal);
@@ -259,7 +259,7 @@ export class ReplicaProposals {
     this.#hasUnsent = false;
     this.#sequence = 0;
     this.#oldest = 1;
-    this.#waiting = [...again, ...this.#waiting.slice(this.#waitingHead)];
+    this.#waiting = [...proposalsToRetry, ...this.#waiting.slice(this.#waitingHead)];
     this.#waitingHead = 0;
   }
 
@@ -273,7 +273,7 @@ export class ReplicaProposals {
     if (proposal === undefined) return;
     if (code === 'tooLarge') {
       this.#end(requestId, proposal);
-      return proposal.done(failed(tooLarge(proposal.command.length, this.#commandBytesMax)));
+      return proposal.done(failed(tooLargeError(proposal.command.length, this.#commandBytesMax)));
     }
     proposal.sentUs = null;
     this.#hasUnsent = true;
@@ -301,8 +301,8 @@ export class ReplicaProposals {
    * Call after installing a snapshot. Our commands in flight may have run in the entries that it
    * skipped, so they are marked as possibly executed, and resent.
    */
-  passed(): void {
-    for (const proposal of this.#inflight.values()) proposal.passed = true;
+  isOvertakenBySnapshot(): void {
+    for (const proposal of this.#inflight.values()) proposal.isOvertakenBySnapshot = true;
     this.sendAgain();
   }
 
@@ -358,7 +358,7 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 
-function tooLarge(bytes: number, most: number): DwcpError {
+function tooLargeError(bytes: number, most: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `cannot write to the cluster log: a command of ${bytes} bytes is too large: the limit is ${most}`,

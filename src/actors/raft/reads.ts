@@ -17,8 +17,8 @@ type ReadInput = Extract<Input, { readonly type: 'read' }>;
 export class ReplicaReads {
   readonly #waitingMax: number;
   /** The pending reads, by the request id under which they were passed to Raft. */
-  readonly #asked = new Map<number, WaitingRead>();
-  #refused: WaitingRead[] = [];
+  readonly #pendingReads = new Map<number, WaitingRead>();
+  #rejectedReads: WaitingRead[] = [];
   #requestId = 0;
 
   constructor(waitingMax: number) {
@@ -26,7 +26,7 @@ export class ReplicaReads {
   }
 
   get count(): number {
-    return this.#asked.size + this.#refused.length;
+    return this.#pendingReads.size + this.#rejectedReads.length;
   }
 
   /**
@@ -38,7 +38,7 @@ export class ReplicaReads {
     deadlineUs: number | null,
     done: Completion<ReadPoint>,
   ): ReadInput | null {
-    if (this.count < this.#waitingMax) return this.#ask({ guarantee, deadlineUs, done });
+    if (this.count < this.#waitingMax) return this.#submit({ guarantee, deadlineUs, done });
     done(
       failed(
         new DwcpError(
@@ -51,47 +51,47 @@ export class ReplicaReads {
     return null;
   }
 
-  #ask(read: WaitingRead): ReadInput {
+  #submit(read: WaitingRead): ReadInput {
     this.#requestId += 1;
-    this.#asked.set(this.#requestId, read);
+    this.#pendingReads.set(this.#requestId, read);
     return { type: 'read', requestId: this.#requestId, guarantee: read.guarantee };
   }
 
   ready(requestId: number, point: ReadPoint): void {
-    const read = this.#asked.get(requestId);
+    const read = this.#pendingReads.get(requestId);
     // The read has timed out in the meantime.
     if (read === undefined) return;
-    this.#asked.delete(requestId);
+    this.#pendingReads.delete(requestId);
     read.done(succeeded(point));
   }
 
   rejected(requestId: number): void {
-    const read = this.#asked.get(requestId);
+    const read = this.#pendingReads.get(requestId);
     if (read === undefined) return;
-    this.#asked.delete(requestId);
-    this.#refused.push(read);
+    this.#pendingReads.delete(requestId);
+    this.#rejectedReads.push(read);
   }
 
   /** Returns the inputs that retry the rejected reads. */
-  again(): readonly ReadInput[] {
-    return this.#refused.splice(0).map((read) => this.#ask(read));
+  retryRejected(): readonly ReadInput[] {
+    return this.#rejectedReads.splice(0).map((read) => this.#submit(read));
   }
 
   expire(nowUs: number, error: () => DwcpError): void {
-    for (const [requestId, read] of this.#asked) {
+    for (const [requestId, read] of this.#pendingReads) {
       if (!isDue(read, nowUs)) continue;
-      this.#asked.delete(requestId);
+      this.#pendingReads.delete(requestId);
       read.done(failed(error()));
     }
-    const due = this.#refused.filter((read) => isDue(read, nowUs));
+    const due = this.#rejectedReads.filter((read) => isDue(read, nowUs));
     if (due.length === 0) return;
-    this.#refused = this.#refused.filter((read) => !isDue(read, nowUs));
+    this.#rejectedReads = this.#rejectedReads.filter((read) => !isDue(read, nowUs));
     for (const { done } of due) done(failed(error()));
   }
 
   close(error: DwcpError): void {
-    const all = [...this.#asked.values(), ...this.#refused.splice(0)];
-    this.#asked.clear();
+    const all = [...this.#pendingReads.values(), ...this.#rejectedReads.splice(0)];
+    this.#pendingReads.clear();
     for (const { done } of all) done(failed(error));
   }
 }

@@ -15,13 +15,13 @@ import type { ReplicaProposals } from './proposals.ts';
 export const RECONFIGURATION_REQUEST = -1;
 
 /** The check interval while a change is in progress. */
-const LOOK_EVERY_US = 100_000;
+const POLL_INTERVAL_US = 100_000;
 const TIMEOUT_US = 5_000_000;
 /**
  * A peer counts as down after this many election timeouts of silence. That is also the longest that
  * a follower waits before it starts an election.
  */
-const HEARD_WITHIN_ELECTIONS = 2;
+const SILENCE_MAX_ELECTION_TIMEOUTS = 2;
 
 export interface ReconfigurerOptions {
   readonly machine: OwnershipMachine;
@@ -53,12 +53,16 @@ export class Reconfigurer {
    * roles. Returns an input for the Raft core, if any, and when to call again (null if nothing is
    * left to do).
    */
-  look(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
+  planNextStep(nowUs: number): { readonly input: Input | null; readonly againUs: number | null } {
     const { machine, raft, electionUs } = this.#options;
     const status = raft.status();
     if (status.role !== 'leader') return { input: null, againUs: null };
-    const againUs = nowUs + LOOK_EVERY_US;
-    const step = nextReconfiguration(machine, status, nowUs - HEARD_WITHIN_ELECTIONS * electionUs);
+    const againUs = nowUs + POLL_INTERVAL_US;
+    const step = nextReconfiguration(
+      machine,
+      status,
+      nowUs - SILENCE_MAX_ELECTION_TIMEOUTS * electionUs,
+    );
     if (step.type === 'settled') return { input: null, againUs: null };
     if (step.type === 'changeConfiguration') {
       const { mode, changes } = step;

@@ -9,7 +9,7 @@
  */
 
 import type { dwcp } from '#wire';
-import type { Hashed } from '../../protocols/consensus/hashing.ts';
+import type { HashedData } from '../../protocols/consensus/hashing.ts';
 import type { RaftWrite } from '../../protocols/raft/log-storage.ts';
 import { createRaft } from '../../protocols/raft/raft.ts';
 import type {
@@ -22,10 +22,10 @@ import type {
 } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { noQuorum, type ReplicaStatus, replicaStopped } from '../consensus/messages.ts';
+import { noQuorumError, type ReplicaStatus, replicaStoppedError } from '../consensus/messages.ts';
 import type { ActorContext, ActorRef, Spawner, SpawnOptions } from '../host/system.ts';
 import { refuseRequests } from '../host/unread.ts';
-import { forwarded, ReplicaBatch } from './batch.ts';
+import { packForwardedCommands, ReplicaBatch } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
 import { ReplicaGuard } from './guard.ts';
@@ -45,7 +45,7 @@ import { encodeProposals, encodeRaftMessage, encodeRejections } from './wire.ts'
 import { decodeRaft } from './wire-decode.ts';
 
 type ReplicaContext = ActorContext<ReplicaMessage>;
-type Told<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { readonly type: T }>;
+type MessageOf<T extends ReplicaMessage['type']> = Extract<ReplicaMessage, { readonly type: T }>;
 
 const MAILBOX_LIMIT = 16_384;
 /** How often timeouts and retries are checked while requests are pending. */
@@ -53,7 +53,7 @@ const TICK_US = 50_000;
 /** Invalid messages are logged once per peer, for at most this many peers. */
 const REFUSED_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
-const NOBODY = 0;
+const NON_MEMBER_ID = 0;
 
 /** Spawns a replica of `options.application`. Stopping the actor closes its log. */
 export function spawnReplica(spawner: Spawner, options: ReplicaOptions): ActorRef<ReplicaMessage> {
@@ -74,7 +74,7 @@ function replicaActor(options: ReplicaOptions): SpawnOptions<Replica, ReplicaMes
       return replica;
     },
     onStop: (replica) => replica.close(),
-    onUnread: refuseRequests(() => replicaStopped(options.group)),
+    onUnread: refuseRequests(() => replicaStoppedError(options.group)),
   };
 }
 
@@ -101,7 +101,7 @@ class Replica {
   readonly #inputs: Input[] = [];
   readonly #refused = new Set<string>();
   #phase: ReplicaStatus['phase'] = 'loading';
-  #haltedBy: string | null = null;
+  #haltReason: string | null = null;
   #leader: number | null = null;
   #stepping = false;
   #flushAsked = false;
@@ -117,7 +117,7 @@ class Replica {
     this.#options = options;
     const { reconfiguration } = options;
     this.#numbers = new ReplicaNumbers(options.members, reconfiguration?.hosts ?? null);
-    this.#numbers.told(options.numbers ?? []);
+    this.#numbers.recordReportedHosts(options.numbers ?? []);
     const id = options.number ?? this.#numbers.idOf(options.self);
     assert(id !== undefined, `${options.self} is a member of its group`);
     this.#id = id;
@@ -136,10 +136,11 @@ class Replica {
     this.#outbox = new ReplicaOutbox((message) => this.#transmit(message));
     this.#disk = new ReplicaDisk(log.log, (message) => this.#outbox.send(message));
     this.#machine = new ReplicaMachine(options.application, this.#proposals, {
-      load: (snapshot) => loadSnapshot(options, snapshot, this.#turn),
-      save: (at, parts) => saveSnapshot(options, at, parts, this.#turn),
-      pause: () => this.#turn.setTimer('resume', this.#turn.nowUs(), { type: 'resume' }),
-      applied: (index) => this.#applied(index),
+      load: (snapshot) => loadSnapshot(options, snapshot, this.#currentContext),
+      save: (at, parts) => saveSnapshot(options, at, parts, this.#currentContext),
+      pause: () =>
+        this.#currentContext.setTimer('resume', this.#currentContext.nowUs(), { type: 'resume' }),
+      applied: (index) => this.#onApplied(index),
     });
     const { snapshot } = log.restored;
     // The application starts from the snapshot, so later entries are applied again.
@@ -168,17 +169,17 @@ class Replica {
 
   receive(message: ReplicaMessage, context: ReplicaContext): void {
     this.#context = context;
-    this.#take(message, context);
+    this.#handleMessage(message, context);
     if (this.#phase === 'running') this.#plan(context);
     this.#context = null;
   }
 
   close(): void {
-    this.#answerAll(replicaStopped(this.#options.group));
+    this.#answerAll(replicaStoppedError(this.#options.group));
     this.#options.log.log.close(() => {});
   }
 
-  #take(message: ReplicaMessage, context: ReplicaContext): void {
+  #handleMessage(message: ReplicaMessage, context: ReplicaContext): void {
     switch (message.type) {
       case 'propose':
         return this.#propose(message, context);
@@ -195,14 +196,14 @@ class Replica {
       case 'envelope':
         return this.#onEnvelope(message, context);
       case 'loaded':
-        return this.#loaded(message.snapshot, message.outcome);
+        return this.#onSnapshotLoaded(message.snapshot, message.outcome);
       default:
         if (this.#phase === 'running') this.#onInternal(message, context);
     }
   }
 
   #onInternal(
-    message: Told<'flush' | 'tick' | 'resume' | 'timer' | 'seats' | 'written' | 'input'>,
+    message: MessageOf<'flush' | 'tick' | 'resume' | 'timer' | 'seats' | 'written' | 'input'>,
     context: ReplicaContext,
   ): void {
     switch (message.type) {
@@ -215,9 +216,9 @@ class Replica {
       case 'timer':
         return this.#step({ type: 'timer', id: message.id });
       case 'seats':
-        return this.#seat(context);
+        return this.#reconfigure(context);
       case 'written':
-        return this.#written(message);
+        return this.#onWritten(message);
       case 'input':
         return this.#step(message.input);
     }
@@ -225,22 +226,22 @@ class Replica {
 
   // ---- from this host -----------------------------------------------------------------------------
 
-  #propose(message: Told<'propose'>, context: ReplicaContext): void {
+  #propose(message: MessageOf<'propose'>, context: ReplicaContext): void {
     const { command, timeoutMs, done } = message;
-    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
+    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltReason)));
     this.#proposals.add(command, deadlineUs(timeoutMs, context.nowUs()), done);
   }
 
-  #read(message: Told<'read'>, context: ReplicaContext): void {
+  #read(message: MessageOf<'read'>, context: ReplicaContext): void {
     const { guarantee, timeoutMs, done } = message;
-    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltedBy)));
+    if (this.#phase === 'halted') return done(failed(haltedError(this.#haltReason)));
     const input = this.#reads.add(guarantee, deadlineUs(timeoutMs, context.nowUs()), done);
     if (input === null) return;
     if (this.#phase === 'running') this.#step(input);
     else this.#reads.rejected(input.requestId);
   }
 
-  #transferLeadership({ to, done }: Told<'transferLeadership'>): void {
+  #transferLeadership({ to, done }: MessageOf<'transferLeadership'>): void {
     const id = this.#numbers.idOf(to);
     if (id === undefined) {
       return done(
@@ -261,7 +262,7 @@ class Replica {
     if (id === this.#leader) this.#proposals.sendAgain();
     // The peer may have restarted, and would hear of a resting leader only after the rest.
     if (id !== undefined && this.#phase === 'running') this.#step(WAKE);
-    this.#tellHosts([peer]);
+    this.#sendHostNumbers([peer]);
   }
 
   #linkDown(peer: string): void {
@@ -269,37 +270,37 @@ class Replica {
     if (id === undefined || this.#phase !== 'running') return;
     this.#view.lost(peer);
     this.#step({ type: 'unreachable', id });
-    this.#tellStatus();
+    this.#reportStatus();
   }
 
   // ---- from peers ---------------------------------------------------------------------------------
 
-  #onEnvelope({ peer, envelope }: Told<'envelope'>, context: ReplicaContext): void {
+  #onEnvelope({ peer, envelope }: MessageOf<'envelope'>, context: ReplicaContext): void {
     // Drop messages while loading or halted. That is safe, because Raft peers retransmit.
     if (this.#phase !== 'running') return;
     const { raftFollow, raftHosts } = envelope;
-    if (raftFollow) return this.#feed.asked(peer, raftFollow, context.nowUs());
-    const id = this.#numbers.idOf(peer) ?? NOBODY;
+    if (raftFollow) return this.#feed.onFollowRequest(peer, raftFollow, context.nowUs());
+    const id = this.#numbers.idOf(peer) ?? NON_MEMBER_ID;
     const { group } = this.#options;
     const decoded = decodeRaft(envelope, { group, peer: id, self: this.#id });
     if (decoded.ok && decoded.value?.type === 'proposals' && decoded.value.relayed) {
       return this.#relay(decoded.value.proposals, context);
     }
-    if (id === NOBODY || !this.#numbers.hasSeat(id)) {
+    if (id === NON_MEMBER_ID || !this.#numbers.isVoterOrLearner(id)) {
       return this.#refuse(peer, 'its sender is not a member of the cluster');
     }
     if (raftHosts?.group === group) {
-      if (this.#retirement.told(id, raftHosts)) this.#tellStatus();
-      return this.#numbers.told(raftHosts.hosts ?? []);
+      if (this.#retirement.onReleaseNotice(id, raftHosts)) this.#reportStatus();
+      return this.#numbers.recordReportedHosts(raftHosts.hosts ?? []);
     }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
     const payload = decoded.value;
     if (payload === null) return;
-    this.#view.heard(peer, context.nowUs());
+    this.#view.recordContact(peer, context.nowUs());
     this.#retirement.release(id);
     if (payload.type === 'message') {
-      const lie = this.#guard.lieIn(payload.message);
-      if (lie !== null) return this.#refuse(peer, `the peer reported ${lie}`);
+      const implausibility = this.#guard.implausibilityOf(payload.message);
+      if (implausibility !== null) return this.#refuse(peer, `the peer reported ${implausibility}`);
       return this.#step({ type: 'message', message: payload.message });
     }
     if (payload.type === 'rejections') {
@@ -317,7 +318,7 @@ class Replica {
    */
   #relay(commands: readonly Command[], context: ReplicaContext): void {
     const leader = this.#leader;
-    if (leader === this.#id) this.#proposeAll(NOBODY, commands, context);
+    if (leader === this.#id) this.#proposeAll(NON_MEMBER_ID, commands, context);
     else if (leader !== null) {
       this.#sendTo(leader, encodeProposals(this.#options.group, commands, true));
       this.#step(WAKE);
@@ -346,8 +347,8 @@ class Replica {
   #run(): void {
     this.#phase = 'running';
     this.#step({ type: 'start' });
-    for (const input of this.#reads.again()) this.#step(input);
-    this.#tellStatus();
+    for (const input of this.#reads.retryRejected()) this.#step(input);
+    this.#reportStatus();
   }
 
   /** Not re-entrant: inputs that arise while effects are being performed are queued. */
@@ -356,13 +357,13 @@ class Replica {
     if (this.#stepping) return;
     this.#stepping = true;
     for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift()) {
-      const nowUs = this.#turn.nowUs();
+      const nowUs = this.#currentContext.nowUs();
       for (const effect of this.#raft.step({ ...next, nowUs })) this.#begin(effect);
     }
     this.#stepping = false;
   }
 
-  get #turn(): ReplicaContext {
+  get #currentContext(): ReplicaContext {
     assert(this.#context !== null, 'the replica works only while it handles a message');
     return this.#context;
   }
@@ -370,7 +371,7 @@ class Replica {
   #begin(effect: Effect): void {
     switch (effect.type) {
       case 'persist':
-        this.#guard.wrote(effect);
+        this.#guard.onPersist(effect);
         return this.#write(effect);
       case 'persistSnapshotChunk':
       case 'compact':
@@ -389,11 +390,11 @@ class Replica {
         return this.#machine.work(effect);
       case 'readSnapshot':
       case 'verifySnapshot':
-        return readOrVerifySnapshot(this.#options.log.log, effect, this.#turn);
+        return readOrVerifySnapshot(this.#options.log.log, effect, this.#currentContext);
       case 'setTimer':
-        return this.#turn.setTimer(effect.id, effect.atUs, TIMERS[effect.id]);
+        return this.#currentContext.setTimer(effect.id, effect.atUs, TIMERS[effect.id]);
       case 'cancelTimer':
-        return this.#turn.cancelTimer(effect.id);
+        return this.#currentContext.cancelTimer(effect.id);
       case 'proposed':
         if (effect.requestId !== RECONFIGURATION_REQUEST) this.#batch.accepted(effect.requestId);
         return;
@@ -409,21 +410,21 @@ class Replica {
       case 'roleChanged':
         return this.#roleChanged(effect);
       case 'configurationChanged':
-        return this.#tellStatus();
+        return this.#reportStatus();
       case 'transferEnded':
         return this.#transfer.ended(this.#nameOf(effect.to), effect.ok, effect.reason);
       case 'halted':
-        return this.#halted(effect.reason);
+        return this.#onHalted(effect.reason);
     }
   }
 
   #write(write: RaftWrite): void {
     this.#disk.write(write, (ordinal) =>
-      this.#turn.completion((outcome) => ({ type: 'written', write, ordinal, outcome })),
+      this.#currentContext.completion((outcome) => ({ type: 'written', write, ordinal, outcome })),
     );
   }
 
-  #written({ write, ordinal, outcome }: Told<'written'>): void {
+  #onWritten({ write, ordinal, outcome }: MessageOf<'written'>): void {
     if (!outcome.ok) return this.#fail(outcome.error);
     const token = this.#disk.completed(write, ordinal);
     if (token !== null) this.#step({ type: 'persisted', token });
@@ -432,11 +433,11 @@ class Replica {
   #roleChanged({ role, term, leader, reason }: Extract<Effect, { type: 'roleChanged' }>): void {
     this.#leader = leader;
     this.#proposals.sendAgain();
-    for (const input of leader === null ? [] : this.#reads.again()) this.#step(input);
+    for (const input of leader === null ? [] : this.#reads.retryRejected()) this.#step(input);
     const { group, report } = this.#options;
     report?.({ group, role, term, leader: this.#leaderName(), reason }, 'the role changed');
-    this.#seatSoon();
-    this.#tellStatus();
+    this.#scheduleReconfiguration();
+    this.#reportStatus();
   }
 
   #nameOf(id: number): string {
@@ -449,7 +450,7 @@ class Replica {
 
   // ---- the application ----------------------------------------------------------------------------
 
-  #loaded(snapshot: Snapshot, outcome: Outcome<Hashed>): void {
+  #onSnapshotLoaded(snapshot: Snapshot, outcome: Outcome<HashedData>): void {
     if (this.#phase === 'halted') return;
     if (!outcome.ok) return this.#fail(outcome.error);
     if (!this.#machine.restored(snapshot, outcome.value)) {
@@ -461,32 +462,37 @@ class Replica {
     if (this.#phase === 'loading') this.#run();
   }
 
-  #applied(index: number): void {
+  #onApplied(index: number): void {
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
-    if (this.#phase === 'running' && this.#retirement.applied()) this.#tellStatus();
+    if (this.#phase === 'running' && this.#retirement.applied()) this.#reportStatus();
     if (this.#reconfigurer?.takeChange() !== true) return;
-    this.#seatSoon();
-    this.#tellHosts(this.#numbers.members());
+    this.#scheduleReconfiguration();
+    this.#sendHostNumbers(this.#numbers.members());
   }
 
   // ---- configuration changes --------------------------------------------------------------------
 
-  #seatSoon(): void {
+  #scheduleReconfiguration(): void {
     if (this.#reconfigurer === null || this.#leader !== this.#id) return;
-    this.#turn.setTimer('seats', this.#turn.nowUs(), { type: 'seats' });
+    this.#currentContext.setTimer('seats', this.#currentContext.nowUs(), { type: 'seats' });
   }
 
-  #seat(context: ReplicaContext): void {
-    const { input = null, againUs = null } = this.#reconfigurer?.look(context.nowUs()) ?? {};
+  #reconfigure(context: ReplicaContext): void {
+    const { input = null, againUs = null } =
+      this.#reconfigurer?.planNextStep(context.nowUs()) ?? {};
     if (input !== null) this.#step(input);
     if (againUs !== null) context.setTimer('seats', againUs, { type: 'seats' });
   }
 
-  #tellHosts(peers: readonly string[]): void {
-    const telling = this.#numbers.telling(this.#options.group, this.#machine.appliedIndex);
-    if (telling === null) return;
-    for (const peer of peers) if (peer !== this.#options.self) this.#options.send(peer, telling);
+  #sendHostNumbers(peers: readonly string[]): void {
+    const hostsMessage = this.#numbers.buildHostsMessage(
+      this.#options.group,
+      this.#machine.appliedIndex,
+    );
+    if (hostsMessage === null) return;
+    for (const peer of peers)
+      if (peer !== this.#options.self) this.#options.send(peer, hostsMessage);
   }
 
   // ---- batching, timeouts, halting --------------------------------------------------------------
@@ -494,7 +500,7 @@ class Replica {
   /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
   #plan(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
-    if ((isReady || this.#outbox.holds || this.#feed.hasNews) && !this.#flushAsked) {
+    if ((isReady || this.#outbox.holds || this.#feed.hasNewEntries) && !this.#flushAsked) {
       this.#flushAsked = true;
       const done = context.completion<void>(() => FLUSH);
       context.effect(() => done(succeeded(undefined)));
@@ -509,7 +515,7 @@ class Replica {
     if (this.#leader !== null) this.#sendOwn(this.#leader, this.#proposals.take(context.nowUs()));
     if (this.#batch.count > 0) this.#proposeBatch();
     this.#outbox.release();
-    if (this.#feed.hasNews) this.#feed.flush();
+    if (this.#feed.hasNewEntries) this.#feed.flush();
   }
 
   #proposeBatch(): void {
@@ -517,7 +523,7 @@ class Replica {
     for (const [origin, rejected] of this.#batch.end()) {
       if (origin === this.#id) {
         for (const { requestId, code } of rejected) this.#proposals.rejected(requestId, code);
-      } else if (origin !== NOBODY) {
+      } else if (origin !== NON_MEMBER_ID) {
         this.#sendTo(origin, encodeRejections(this.#options.group, this.#leader, rejected));
       }
     }
@@ -528,7 +534,11 @@ class Replica {
       for (const command of commands) this.#batch.add(leader, command);
       return;
     }
-    for (const envelope of forwarded(this.#options.group, commands, this.#messageBytes)) {
+    for (const envelope of packForwardedCommands(
+      this.#options.group,
+      commands,
+      this.#messageBytes,
+    )) {
       this.#sendTo(leader, envelope);
     }
     if (commands.length > 0) this.#step(WAKE);
@@ -542,23 +552,23 @@ class Replica {
   #tick(context: ReplicaContext): void {
     this.#ticking = false;
     const nowUs = context.nowUs();
-    const error = (): DwcpError => noQuorum(this.#status(context));
+    const error = (): DwcpError => noQuorumError(this.#status(context));
     this.#proposals.expire(nowUs, error);
     this.#reads.expire(nowUs, error);
     // Resend unanswered proposals, unless we lead: a leader's own entries cannot get lost.
     if (this.#leader !== this.#id) this.#proposals.silentSince(nowUs - this.#retryUs);
-    for (const input of this.#reads.again()) this.#step(input);
+    for (const input of this.#reads.retryRejected()) this.#step(input);
   }
 
   #status(context: ReplicaContext): ReplicaStatus {
     const raft = this.#raft.status();
     const status = this.#view.status(raft, this.#phase, this.#proposals, context.nowUs());
-    const problem = this.#haltedBy ?? status.problem;
+    const problem = this.#haltReason ?? status.problem;
     return { ...status, ...this.#retirement.status(raft), problem };
   }
 
-  #tellStatus(): void {
-    this.#options.onStatus?.(this.#status(this.#turn));
+  #reportStatus(): void {
+    this.#options.onStatus?.(this.#status(this.#currentContext));
   }
 
   /** Halts the replica after a disk error, because the contents of the disk are now unknown. */
@@ -566,15 +576,16 @@ class Replica {
     this.#step({ type: 'persistFailed', reason: error.message });
   }
 
-  #halted(reason: string): void {
+  #onHalted(reason: string): void {
     this.#phase = 'halted';
     this.#leader = null;
-    this.#haltedBy = `this host's consensus service has stopped: ${reason}`;
-    for (const timer of ['election', 'heartbeat', 'tick', 'seats']) this.#turn.cancelTimer(timer);
-    this.#answerAll(haltedError(this.#haltedBy));
+    this.#haltReason = `this host's consensus service has stopped: ${reason}`;
+    for (const timer of ['election', 'heartbeat', 'tick', 'seats'])
+      this.#currentContext.cancelTimer(timer);
+    this.#answerAll(haltedError(this.#haltReason));
     const { group, report } = this.#options;
     report?.({ group, reason }, 'the replica has stopped');
-    this.#tellStatus();
+    this.#reportStatus();
   }
 
   #answerAll(error: DwcpError): void {

@@ -28,7 +28,11 @@ export class ReplicaRetirement {
   status(raft: RaftStatus): Pick<ReplicaStatus, 'vote' | 'isReconfiguring'> {
     this.#isUncommitted = raft.configurationIndex > raft.commitIndex;
     const isReconfiguring = this.#isUncommitted || isJoint(raft.configuration);
-    const vote = this.#isReleased ? 'released' : isOut(raft, raft.id) ? 'none' : 'needed';
+    const vote = this.#isReleased
+      ? 'released'
+      : isRemovalCommitted(raft, raft.id)
+        ? 'none'
+        : 'needed';
     return { vote, isReconfiguring };
   }
 
@@ -55,7 +59,7 @@ export class ReplicaRetirement {
     const host = reconfiguration?.hosts.hostOf(id) ?? null;
     if (host === null || host === self || reconfiguration?.hosts.wasDismissed(host) !== true)
       return;
-    if (!isOut(this.#status(), id)) return;
+    if (!isRemovalCommitted(this.#status(), id)) return;
     const path = replicaPath(group);
     send(host, { from: path, to: path, raftHosts: { group, released: id } });
   }
@@ -64,7 +68,7 @@ export class ReplicaRetirement {
    * Handles a peer's notice that this replica's removal is committed, and returns true if the
    * replica may now shut down. If a leader is known, only the leader's notice counts.
    */
-  told(from: number, { released }: dwcp.IRaftHosts): boolean {
+  onReleaseNotice(from: number, { released }: dwcp.IRaftHosts): boolean {
     if (!released || this.#isReleased) return false;
     const { id, leader } = this.#status();
     this.#isReleased = released === id && (leader ?? from) === from;
@@ -72,7 +76,7 @@ export class ReplicaRetirement {
   }
 }
 
-function isOut(
+function isRemovalCommitted(
   { configuration, configurationIndex, commitIndex }: RaftStatus,
   id: number,
 ): boolean {

@@ -3,12 +3,12 @@
  * replica as a message.
  */
 
-import { type Hashed, hashParts, joinAndHash } from '../../protocols/consensus/hashing.ts';
+import { type HashedData, hashParts, joinAndHash } from '../../protocols/consensus/hashing.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import type { Effect, Snapshot } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
-import type { SnapshotPlace } from './machine.ts';
+import type { SnapshotMetadata } from './machine.ts';
 import type { ReplicaMessage } from './messages.ts';
 import type { ReplicaOptions } from './options.ts';
 
@@ -16,7 +16,7 @@ type Store = Pick<ReplicaOptions, 'log' | 'digest'>;
 
 export function saveSnapshot(
   store: Store,
-  at: SnapshotPlace,
+  at: SnapshotMetadata,
   parts: readonly Uint8Array[],
   context: ActorContext<ReplicaMessage>,
 ): void {
@@ -28,9 +28,9 @@ export function saveSnapshot(
       : { type: 'snapshotFailed', index },
   }));
   joinAndHash(store.digest, parts, ({ data, digest }) => {
-    const taken = { sizeBytes: data.length, digest };
-    store.log.log.saveSnapshot({ ...at, ...taken }, data, (saved) =>
-      done(saved.ok ? succeeded(taken) : saved),
+    const snapshotInfo = { sizeBytes: data.length, digest };
+    store.log.log.saveSnapshot({ ...at, ...snapshotInfo }, data, (saved) =>
+      done(saved.ok ? succeeded(snapshotInfo) : saved),
     );
   });
 }
@@ -40,7 +40,7 @@ export function loadSnapshot(
   snapshot: Snapshot,
   context: ActorContext<ReplicaMessage>,
 ): void {
-  const done = context.completion<Hashed>((outcome) => ({ type: 'loaded', snapshot, outcome }));
+  const done = context.completion<HashedData>((outcome) => ({ type: 'loaded', snapshot, outcome }));
   store.log.log.readSnapshot(snapshot, 0, snapshot.sizeBytes, (read) => {
     if (!read.ok) return done(read);
     const data = read.value;

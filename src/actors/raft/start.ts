@@ -9,14 +9,23 @@ import type { OpenedRaftLog } from '../../protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { type StandaloneMember, type StandaloneOptions, startStandalone } from '../standalone.ts';
 import type { ReplicaOptions } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
-type Passed = 'group' | 'timing' | 'limits' | 'proposals' | 'onStatus' | 'onApplied' | 'report';
+type ForwardedOption =
+  | 'group'
+  | 'timing'
+  | 'limits'
+  | 'proposals'
+  | 'onStatus'
+  | 'onApplied'
+  | 'report';
 
-export interface StartReplicaOptions extends StandaloneOptions, Pick<ReplicaOptions, Passed> {
+export interface StartReplicaOptions
+  extends StandaloneOptions,
+    Pick<ReplicaOptions, ForwardedOption> {
   /**
    * The state machine to replicate. It must start empty and be changed only by this replica. To see
    * current data, inspect it after a `read` has completed.
@@ -31,7 +40,7 @@ export function startReplica(options: StartReplicaOptions): Promise<StartedRepli
   return startStandalone(options, async ({ host, disk, links, members }) => {
     const numbers = initialVoterNumbers(members);
     const owner = { group: options.group, replica: numbers.get(self) ?? 0 };
-    const log = await promised<OpenedRaftLog>((done) =>
+    const log = await toPromise<OpenedRaftLog>((done) =>
       openRaftLog(disk, owner, founder(numbers.values()), sha256Hex, done),
     );
     return spawnReplica(host, {

@@ -10,18 +10,18 @@ import type { ReplicaOptions } from './options.ts';
  * A voter is reported missing after this many election timeouts of silence. Without a leader, every
  * live voter sends or answers several vote requests in that time.
  */
-const HEARD_WITHIN_ELECTIONS = 8;
+const SILENCE_MAX_ELECTION_TIMEOUTS = 8;
 
 export class ReplicaView {
   readonly #options: ReplicaOptions;
   readonly #numbers: ReplicaNumbers;
-  readonly #heardUs = new Map<string, number>();
-  readonly #heardWithinUs: number;
+  readonly #lastContactUs = new Map<string, number>();
+  readonly #silenceMaxUs: number;
 
   constructor(options: ReplicaOptions, numbers: ReplicaNumbers, electionUs: number) {
     this.#options = options;
     this.#numbers = numbers;
-    this.#heardWithinUs = HEARD_WITHIN_ELECTIONS * electionUs;
+    this.#silenceMaxUs = SILENCE_MAX_ELECTION_TIMEOUTS * electionUs;
   }
 
   /** Null if this replica does not know which host has that number. */
@@ -29,12 +29,12 @@ export class ReplicaView {
     return this.#numbers.hostOf(id);
   }
 
-  heard(host: string, nowUs: number): void {
-    this.#heardUs.set(host, nowUs);
+  recordContact(host: string, nowUs: number): void {
+    this.#lastContactUs.set(host, nowUs);
   }
 
   lost(host: string): void {
-    this.#heardUs.delete(host);
+    this.#lastContactUs.delete(host);
   }
 
   status(
@@ -47,12 +47,12 @@ export class ReplicaView {
     const { configuration, leader } = raft;
     const named = (ids: Iterable<number>): readonly string[] =>
       [...new Set(ids)].map((id) => this.hostOf(id) ?? `replica ${id}`).sort();
-    const asked = named([...configuration.voters, ...configuration.votersOutgoing]);
+    const voterNames = named([...configuration.voters, ...configuration.votersOutgoing]);
     // In joint consensus the old voters still need a majority of their own. A new voter cannot stand
     // in for one of them yet, so it is not shown.
-    const voters = isJoint(configuration) ? named(configuration.votersOutgoing) : asked;
+    const voters = isJoint(configuration) ? named(configuration.votersOutgoing) : voterNames;
     const asks = phase === 'running' && (leader === null || raft.role === 'leader');
-    const missing = asks ? asked.filter((host) => this.#isMissing(host, nowUs)) : [];
+    const missing = asks ? voterNames.filter((host) => this.#isMissing(host, nowUs)) : [];
     return {
       group,
       self,
@@ -66,21 +66,21 @@ export class ReplicaView {
       appliedIndex: raft.appliedIndex,
       waitingProposals: waiting.count,
       waitingBytes: waiting.bytes,
-      problem: problemOf(phase, raft, asked.length, missing),
+      problem: problemOf(phase, raft, voterNames.length, missing),
     };
   }
 
   #isMissing(host: string, nowUs: number): boolean {
     if (host === this.#options.self) return false;
-    const heardUs = this.#heardUs.get(host);
-    return heardUs === undefined || nowUs - heardUs > this.#heardWithinUs;
+    const lastContactUs = this.#lastContactUs.get(host);
+    return lastContactUs === undefined || nowUs - lastContactUs > this.#silenceMaxUs;
   }
 }
 
-export function haltedError(haltedBy: string | null): DwcpError {
+export function haltedError(haltReason: string | null): DwcpError {
   return new DwcpError(
     'ERR_DWCP_STORAGE',
-    haltedBy ?? "this host's consensus service has stopped",
+    haltReason ?? "this host's consensus service has stopped",
     {
       hint: 'Fix the disk and restart the agent. The other hosts continue as long as they have a quorum.',
     },
@@ -97,8 +97,8 @@ function problemOf(
   if (phase === 'loading') return 'this host is still loading the cluster state from its disk';
   if (raft.leader !== null) return null;
   if (missing.length === 0) return 'no leader is elected yet';
-  const heard = voters - missing.length;
-  const silent = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
-  if (2 * heard > voters) return `no leader is elected yet; ${silent}`;
-  return `no quorum: ${silent}, and ${heard} of ${voters} voters are not enough`;
+  const reachableCount = voters - missing.length;
+  const unreachableText = `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} unreachable`;
+  if (2 * reachableCount > voters) return `no leader is elected yet; ${unreachableText}`;
+  return `no quorum: ${unreachableText}, and ${reachableCount} of ${voters} voters are not enough`;
 }

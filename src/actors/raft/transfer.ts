@@ -14,14 +14,14 @@ export class ReplicaTransfer {
       this.#done === null
         ? "this host's consensus service is not running"
         : 'another transfer is in progress';
-    done(failed(notHandedOver(to, why)));
+    done(failed(transferFailedError(to, why)));
     return false;
   }
 
   ended(to: string, ok: boolean, reason: string): void {
     const done = this.#done;
     this.#done = null;
-    done?.(ok ? succeeded(undefined) : failed(notHandedOver(to, reason)));
+    done?.(ok ? succeeded(undefined) : failed(transferFailedError(to, reason)));
   }
 
   close(error: DwcpError): void {
@@ -30,7 +30,7 @@ export class ReplicaTransfer {
   }
 }
 
-function notHandedOver(to: string, reason: string): DwcpError {
+function transferFailedError(to: string, reason: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     `leadership was not transferred to ${to}: ${reason}`,

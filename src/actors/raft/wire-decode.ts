@@ -89,13 +89,13 @@ function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
   return decodeBody(wire, { from, to, term });
 }
 
-interface Addressed {
+interface MessageHeader {
   readonly from: number;
   readonly to: number;
   readonly term: number;
 }
 
-function decodeBody(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
+function decodeBody(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
   const { appendRequest, appendReply, heartbeat, heartbeatReply, isResting } = wire;
   if (appendRequest) return decodeAppend(appendRequest, addressed);
   if (appendReply) return decodeAppendReply(appendReply, addressed);
@@ -112,7 +112,7 @@ function decodeBody(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
   return decodeElection(wire, addressed) ?? decodeSnapshotting(wire, addressed);
 }
 
-function decodeElection(wire: dwcp.IRaftMessage, addressed: Addressed): Message | null {
+function decodeElection(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message | null {
   const { preVoteRequest, preVoteReply, voteRequest, voteReply } = wire;
   if (preVoteRequest) {
     const { index: lastIndex, term: lastTerm } = position(preVoteRequest, addressed.term);
@@ -138,7 +138,7 @@ function decodeElection(wire: dwcp.IRaftMessage, addressed: Addressed): Message 
   return null;
 }
 
-function decodeSnapshotting(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
+function decodeSnapshotting(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
   const { snapshotOffer, snapshotChunk, snapshotReply } = wire;
   if (snapshotOffer) {
     const snapshot = decodeSnapshot(snapshotOffer.snapshot, addressed.term);
@@ -172,19 +172,19 @@ function decodeSnapshotting(wire: dwcp.IRaftMessage, addressed: Addressed): Mess
   return decodeReadIndex(wire, addressed);
 }
 
-function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: Addressed): Message {
+function decodeReadIndex(wire: dwcp.IRaftMessage, addressed: MessageHeader): Message {
   const { readIndexRequest: request, readIndexReply: reply } = wire;
-  const asked = request ?? reply;
-  if (asked == null) throw problem('a message of an unknown type');
-  const incarnation = integer(asked.incarnation, 'incarnation');
-  const requestId = integer(asked.requestId, 'requestId');
+  const readIndexFields = request ?? reply;
+  if (readIndexFields == null) throw problem('a message of an unknown type');
+  const incarnation = integer(readIndexFields.incarnation, 'incarnation');
+  const requestId = integer(readIndexFields.requestId, 'requestId');
   if (request) return { type: 'readIndexRequest', ...addressed, incarnation, requestId };
   const index = reply?.index == null ? null : integer(reply.index, 'index');
   return { type: 'readIndexReply', ...addressed, incarnation, requestId, index };
 }
 
 /** The data that a voter sends to a non-voting follower. */
-export type Followed =
+export type FeedData =
   | { readonly type: 'entries'; readonly entries: readonly Entry[] }
   | {
       readonly type: 'state';
@@ -205,21 +205,21 @@ export interface FollowedHeader {
 
 export function decodeFollowed(
   wire: dwcp.IRaftFollowed,
-): Outcome<{ readonly header: FollowedHeader; readonly followed: Followed }> {
+): Outcome<{ readonly header: FollowedHeader; readonly followed: FeedData }> {
   try {
     const term = integer(wire.term, 'term');
     const commit = integer(wire.commit, 'commit');
     const { group = '', leader } = wire;
     check(GROUP.test(group ?? ''), () => 'an invalid cluster name');
     const header = { group: group ?? '', leader: leader || null, term, commit };
-    return succeeded({ header, followed: decodeNews(wire, term) });
+    return succeeded({ header, followed: decodeFeedUpdate(wire, term) });
   } catch (error) {
     if (error instanceof DwcpError) return failed(error);
     throw error;
   }
 }
 
-function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
+function decodeFeedUpdate(wire: dwcp.IRaftFollowed, term: number): FeedData {
   const { entries, state, founders: initialVoters = [] } = wire;
   check((initialVoters?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
   if (initialVoters && initialVoters.length > 0)
@@ -246,7 +246,7 @@ function decodeNews(wire: dwcp.IRaftFollowed, term: number): Followed {
   return { type: 'state', snapshot, offset, data };
 }
 
-function decodeAppend(wire: dwcp.IRaftAppendRequest, addressed: Addressed): Message {
+function decodeAppend(wire: dwcp.IRaftAppendRequest, addressed: MessageHeader): Message {
   const previous = position(wire.previous, addressed.term);
   const entries = decodeEntries(wire.entries ?? [], previous, addressed.term);
   return {
@@ -286,7 +286,7 @@ function decodeEntry(wire: dwcp.IRaftEntry, index: number, term: number): Entry 
   return { kind: 'configuration', index, term, configuration: decodeConfiguration(configuration) };
 }
 
-function decodeAppendReply(wire: dwcp.IRaftAppendReply, addressed: Addressed): Message {
+function decodeAppendReply(wire: dwcp.IRaftAppendReply, addressed: MessageHeader): Message {
   const round = integer(wire.round, 'round');
   const matchIndex = wire.matchIndex == null ? null : integer(wire.matchIndex, 'matchIndex');
   const refusal = wire.refused ?? null;

@@ -25,7 +25,7 @@ export interface SavedVm {
   readonly rules: VmRules | null;
 }
 
-export interface Saved {
+export interface BackupContent {
   readonly cluster: string;
   readonly takenAtMs: number;
   readonly vms: readonly SavedVm[];
@@ -60,7 +60,10 @@ export interface BackupTools {
 }
 
 /** Returns the file's text in parts. */
-export function* encodeBackup(content: Saved, tools: BackupTools): Steps<readonly string[]> {
+export function* encodeBackup(
+  content: BackupContent,
+  tools: BackupTools,
+): Steps<readonly string[]> {
   const format = content.documents === undefined ? FORMAT : FORMAT_WITH_DOCUMENTS;
   const file = { format, sha256: yield* checksum(content, tools), content };
   const parts = mapEach(jsonParts(file, LEVELS, '  '), (part) => part);
@@ -68,32 +71,38 @@ export function* encodeBackup(content: Saved, tools: BackupTools): Steps<readonl
 }
 
 /** Throws a `DwcpError` unless the whole file is sound. */
-export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<Saved> {
+export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<BackupContent> {
   const [first = '', ...rest] = parts.filter((part) => part !== '');
   const parsing = parseParts([first.replace(/^\uFEFF/, ''), ...rest], LEVELS);
   const file = fileSchema.safeParse(yield* inSlices(tools.clock, parsing)).data;
-  if (file === undefined) throw unusable('it is truncated, or is no backup of dwcp');
+  if (file === undefined) throw unusableBackupError('it is truncated, or is no backup of dwcp');
   if (file.format !== FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
-    throw unusable('another release of dwcp wrote it');
+    throw unusableBackupError('another release of dwcp wrote it');
   }
   if (!(yield* hasChecksum(file.content ?? null, file.sha256, tools))) {
-    throw unusable(
+    throw unusableBackupError(
       'its checksum does not match, so it was damaged or edited, or a program such as "jq -S" reordered its keys',
     );
   }
-  const saved = valid(savedSchema, file.content, []);
-  const vms = mapEach(saved.vms.entries(), ([at, vm]) => valid(vmSchema, vm, ['vms', at]));
+  const saved = validate(savedSchema, file.content, []);
+  const vms = mapEach(saved.vms.entries(), ([at, vm]) => validate(vmSchema, vm, ['vms', at]));
   return { ...saved, vms: yield* inSlices(tools.clock, vms) };
 }
 
-function valid<T>(schema: z.ZodType<T>, value: unknown, path: readonly PropertyKey[]): T {
+function validate<T>(schema: z.ZodType<T>, value: unknown, path: readonly PropertyKey[]): T {
   const read = schema.safeParse(value);
   if (read.success) return read.data;
-  throw unusable(`${[...path, ...(read.error.issues[0]?.path ?? [])].join('.')} is invalid`);
+  throw unusableBackupError(
+    `${[...path, ...(read.error.issues[0]?.path ?? [])].join('.')} is invalid`,
+  );
 }
 
 /** The definition, freed from this cluster's epochs and revisions. */
-export function portable(vm: string, definition: Definition, facts: DiskFacts): Definition {
+export function portableDefinition(
+  vm: string,
+  definition: Definition,
+  facts: DiskFacts,
+): Definition {
   const { spec, disks: _, unconfirmed: __, ...rest } = definition;
   const history = facts.machine.histories.get(vm);
   if (spec.kind === 'libvirt') {
@@ -125,7 +134,7 @@ function* hasChecksum(content: unknown, sha256: string, tools: BackupTools): Ste
   }
 }
 
-function unusable(why: string): DwcpError {
+function unusableBackupError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_CORRUPT', `cannot restore the backup: ${why}`, {
     hint: 'Nothing was changed. Use a file as "dwcp backup" wrote it.',
   });

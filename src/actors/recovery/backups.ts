@@ -5,25 +5,28 @@ import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import { hasHadIdentity } from '../../protocols/recovery/record.ts';
-import { needsUpgrade, undefinedVm } from '../../protocols/vms/errors.ts';
+import { undefinedVmError, upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { inSlices, mapEach } from '../../util/slices.ts';
 import { call, callEach, runPlainSteps, type Steps } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { RULES } from '../placement/rules-json.ts';
 import {
+  type BackupContent,
   type BackupTools,
   decodeBackup,
   encodeBackup,
-  portable,
-  type Saved,
+  portableDefinition,
 } from './backup-file.ts';
 import { createDocument, keyOf, type SavedDocument, savedDocuments } from './saved-documents.ts';
 
-export interface BackupParts extends ShelfParts, BackupTools, Pick<VmPorts, 'lastImageEpoch'> {
+export interface BackupDependencies
+  extends ShelfDependencies,
+    BackupTools,
+    Pick<VmPorts, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
   /** The members whose release would start an unconfirmed VM. */
@@ -34,30 +37,30 @@ type Write = (done: Completion<void>) => void;
 
 const WRITES_AT_ONCE = 32;
 /** These failures to restore a VM do not hold up the documents, which have their own quota and drafts. */
-const OF_VMS_ONLY: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
+const VM_ONLY_ERROR_CODES: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
 
 export class Backups {
-  readonly #parts: BackupParts;
+  readonly #dependencies: BackupDependencies;
   readonly #definitions: Shelf<Definition>;
 
-  constructor(parts: BackupParts) {
-    this.#parts = parts;
-    this.#definitions = new Shelf(parts, DEFINITIONS);
+  constructor(dependencies: BackupDependencies) {
+    this.#dependencies = dependencies;
+    this.#definitions = new Shelf(dependencies, DEFINITIONS);
   }
 
   take(done: Completion<Backup>): void {
     this.takeInParts((taken) => {
       if (!taken.ok) return done(taken);
-      const { parts, ...rest } = taken.value;
+      const { parts: dependencies, ...rest } = taken.value;
       // Unlike `join`, this copies nothing until the text is used.
-      done(succeeded({ text: parts.reduce((text, part) => text + part, ''), ...rest }));
+      done(succeeded({ text: dependencies.reduce((text, part) => text + part, ''), ...rest }));
     });
   }
 
   /** Works without a quorum too, which is when a backup is needed most. */
   takeInParts(done: Completion<BackupInParts>): void {
     const take = (isCurrent: boolean): void => runPlainSteps(this.#backup(isCurrent), done);
-    if (this.#parts.applied.group().leader === null) take(false);
+    if (this.#dependencies.applied.group().leader === null) take(false);
     else this.#definitions.catchUp(({ ok }) => take(ok));
   }
 
@@ -72,24 +75,24 @@ export class Backups {
   ): void {
     runPlainSteps(this.#accept(text), (saved) => {
       if (!saved.ok) return done(saved);
-      const { machine } = this.#parts.applied;
-      const rules = new Shelf(this.#parts, RULES);
+      const { machine } = this.#dependencies.applied;
+      const rules = new Shelf(this.#dependencies, RULES);
       const report = { restored: [] as string[], kept: [] as string[] };
       const writes: Write[] = [];
-      for (const { vm, definition, rules: its } of saved.value.vms) {
+      for (const { vm, definition, rules: vmRules } of saved.value.vms) {
         const isKept = this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
         if (isKept || definition !== null) report[isKept ? 'kept' : 'restored'].push(vm);
         if (isKept) continue;
         // The rules go first, because a repeated restore skips a VM that has its definition.
-        if (its !== null && rules.document(vm) === undefined)
-          writes.push((next) => rules.put(vm, its, next, 'restore'));
+        if (vmRules !== null && rules.document(vm) === undefined)
+          writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
         if (definition === null) continue;
         const marked = { ...definition, unconfirmed: 'restored' } as const;
         writes.push((next) => this.#putIfAbsent(vm, marked, next));
       }
       writeAll(writes, WRITES_AT_ONCE, (written) => {
         const outcome = written.ok ? succeeded(report) : written;
-        const mayGoOn = written.ok || OF_VMS_ONLY.has(written.error.code);
+        const mayGoOn = written.ok || VM_ONLY_ERROR_CODES.has(written.error.code);
         if (saved.value.documents === undefined || !mayGoOn) return done(outcome);
         assert(documents !== null, 'a host that restores documents runs an embedder');
         this.#restoreDocuments(saved.value.documents, documents, (added) => {
@@ -100,13 +103,13 @@ export class Backups {
     });
   }
 
-  confirm(named: readonly string[] | null, done: Completion<readonly string[]>): void {
+  confirm(requestedVms: readonly string[] | null, done: Completion<readonly string[]>): void {
     const definitions = this.#definitions;
     runPlainSteps(this.#catchUp(), (caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
-      const unknown = named?.find((vm) => definitions.get(vm) === null);
-      if (unknown !== undefined) return done(failed(undefinedVm(unknown)));
-      const vms = (named ?? [...definitions.all().keys()]).filter(
+      const unknown = requestedVms?.find((vm) => definitions.get(vm) === null);
+      if (unknown !== undefined) return done(failed(undefinedVmError(unknown)));
+      const vms = (requestedVms ?? [...definitions.all().keys()]).filter(
         (vm) => definitions.get(vm)?.unconfirmed !== undefined,
       );
       const write = (vm: string, next: Completion<void>): void => {
@@ -124,12 +127,12 @@ export class Backups {
 
   *#catchUp(): Steps<void> {
     yield* call<void>((done) => this.#definitions.catchUp(done));
-    yield* inSlices(this.#parts.clock, this.#definitions.parseAll());
+    yield* inSlices(this.#dependencies.clock, this.#definitions.parseAll());
   }
 
   /** Throws unless this cluster may take the backup. */
-  *#accept(text: string | readonly string[]): Steps<Saved> {
-    const saved = yield* decodeBackup(typeof text === 'string' ? [text] : text, this.#parts);
+  *#accept(text: string | readonly string[]): Steps<BackupContent> {
+    const saved = yield* decodeBackup(typeof text === 'string' ? [text] : text, this.#dependencies);
     yield* this.#catchUp();
     const refusal = this.#refusal(saved);
     if (refusal !== null) throw refusal;
@@ -142,7 +145,7 @@ export class Backups {
     done: Completion<NonNullable<RestoreReport['documents']>>,
   ): void {
     const isMissing = (each: SavedDocument): boolean =>
-      !this.#parts.applied.machine.collections.byKey.has(keyOf(each));
+      !this.#dependencies.applied.machine.collections.byKey.has(keyOf(each));
     const created = new Set<SavedDocument>();
     const writes = saved.filter(isMissing).map(
       (each): Write =>
@@ -157,11 +160,11 @@ export class Backups {
         const missing = saved.filter(isMissing).length;
         if (written.error.code !== 'ERR_DWCP_CONSENT') return done(written);
         // Other voters may be restoring at the same time, and have completed these writes.
-        if (missing > 0) return done(failed(awaitsVoters(missing, saved.length)));
+        if (missing > 0) return done(failed(awaitingVotersError(missing, saved.length)));
       }
       const restored = saved.filter((each) => created.has(each)).map(keyOf);
-      const kept = saved.filter((each) => !created.has(each)).map(keyOf);
-      done(succeeded({ restored, kept }));
+      const keptKeys = saved.filter((each) => !created.has(each)).map(keyOf);
+      done(succeeded({ restored, kept: keptKeys }));
     });
   }
 
@@ -172,16 +175,20 @@ export class Backups {
   }
 
   *#backup(isCurrent: boolean): Steps<BackupInParts> {
-    const { self, applied, lastImageEpoch, clock, wallMs } = this.#parts;
+    const { self, applied, lastImageEpoch, clock, wallMs } = this.#dependencies;
     const machine = isCurrent ? applied.machine : applied.lastState();
-    if (!isCurrent && applied.end().lastIndex === 0) throw noState(self);
-    const parts = { ...this.#parts, applied: { machine } };
-    const [definitions, rules] = [new Shelf(parts, DEFINITIONS), new Shelf(parts, RULES)];
+    if (!isCurrent && applied.end().lastIndex === 0) throw noLogCopyError(self);
+    const dependencies = { ...this.#dependencies, applied: { machine } };
+    const [definitions, rules] = [
+      new Shelf(dependencies, DEFINITIONS),
+      new Shelf(dependencies, RULES),
+    ];
     const names = [...new Set([...definitions.names(), ...rules.names()])].sort();
     // The log may advance between two VMs, but a definition and its history are of one moment.
     const reading = mapEach(names, (vm) => {
       const definition = definitions.get(vm);
-      const saved = definition && portable(vm, definition, { self, machine, lastImageEpoch });
+      const saved =
+        definition && portableDefinition(vm, definition, { self, machine, lastImageEpoch });
       return { vm, definition: saved, rules: rules.get(vm) };
     });
     const vms = (yield* inSlices(clock, reading)).filter((each) => each.definition ?? each.rules);
@@ -189,26 +196,29 @@ export class Backups {
     const documents = savedDocuments(machine.collections.byKey);
     const hasDocuments = documents.length > 0;
     return {
-      parts: yield* encodeBackup({ ...saved, ...(hasDocuments && { documents }) }, this.#parts),
+      parts: yield* encodeBackup(
+        { ...saved, ...(hasDocuments && { documents }) },
+        this.#dependencies,
+      ),
       vms: vms.flatMap(({ vm, definition }) => (definition === null ? [] : vm)),
       ...(hasDocuments && { documents: documents.map(keyOf) }),
       isCurrent,
     };
   }
 
-  #refusal({ cluster, vms }: Saved): DwcpError | null {
-    const { applied, olderHosts } = this.#parts;
+  #refusal({ cluster, vms }: BackupContent): DwcpError | null {
+    const { applied, olderHosts } = this.#dependencies;
     const { machine } = applied;
     const older = olderHosts();
-    if (older.length > 0) return olderRelease(older);
-    if (!machine.isUpgraded) return needsUpgrade('restoring a backup', machine);
+    if (older.length > 0) return olderReleaseError(older);
+    if (!machine.isUpgraded) return upgradeRequiredRefusal('restoring a backup', machine);
     if (hasHadIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
     const own = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
       unconfirmed === 'restored' && saved.has(vm) ? [] : vm,
     );
     const [first] = [...own, ...machine.list().map(({ vm }) => vm)];
-    return first === undefined ? null : otherCluster(cluster, first);
+    return first === undefined ? null : otherClusterError(cluster, first);
   }
 }
 
@@ -220,40 +230,40 @@ function writeAll(writes: readonly Write[], atOnce: number, done: Completion<voi
   }
   let unbacked: DwcpError | null = null;
   const writeBatch = (batch: readonly Write[], next: Completion<void>): void => {
-    let left = batch.length;
+    let pendingCount = batch.length;
     let failure: DwcpError | null = null;
     const written: Completion<void> = (outcome) => {
       if (!outcome.ok && outcome.error.code === 'ERR_DWCP_CONSENT') unbacked ??= outcome.error;
       else if (!outcome.ok) failure ??= outcome.error;
-      left -= 1;
-      if (left === 0) next(failure === null ? succeeded(undefined) : failed(failure));
+      pendingCount -= 1;
+      if (pendingCount === 0) next(failure === null ? succeeded(undefined) : failed(failure));
     };
     for (const write of batch) write(written);
   };
-  runPlainSteps(callEach(batches, writeBatch), (ran) => {
-    const error = ran.ok ? unbacked : ran.error;
+  runPlainSteps(callEach(batches, writeBatch), (batchesOutcome) => {
+    const error = batchesOutcome.ok ? unbacked : batchesOutcome.error;
     done(error === null ? succeeded(undefined) : failed(error));
   });
 }
 
-function noState(host: string): DwcpError {
+function noLogCopyError(host: string): DwcpError {
   const what = `cannot make a backup: "${host}" has no copy of the cluster's log`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, { hint: 'Run "dwcp backup" on a voter.' });
 }
 
-function awaitsVoters(missing: number, total: number): DwcpError {
+function awaitingVotersError(missing: number, total: number): DwcpError {
   const what = `the restore still lacks ${missing} of ${total} documents: under consensus "pbft", other voters must confirm them`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
     hint: 'Run the same command on the voters in turn, until it succeeds. A large backup takes several rounds.',
   });
 }
 
-function olderRelease(hosts: readonly string[]): DwcpError {
+function olderReleaseError(hosts: readonly string[]): DwcpError {
   const what = `cannot restore the backup: the older release on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Upgrade dwcp there first.' });
 }
 
-function otherCluster(cluster: string, vm: string): DwcpError {
+function otherClusterError(cluster: string, vm: string): DwcpError {
   const what = `cannot restore the backup: it is of another cluster (${cluster}), and this one has VMs, such as "${vm}"`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'Nothing was changed. Restore it in an empty cluster, or define its VMs one by one with: dwcp vm define',

@@ -3,22 +3,22 @@ import type { DwcpNode, GroupChange } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { nodeId, operatorName } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
-import { notNow } from '../calls.ts';
+import { agentUnavailableError } from '../calls.ts';
 import type { OpenedGroup } from '../era/open.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Drains } from '../placement/drains.ts';
 import type { PeerLinks, Router } from '../router.ts';
-import { type BackupParts, Backups } from './backups.ts';
-import { type RecovererMessage, type RecovererParts, recovererActor } from './recoverer.ts';
-import { type RejoinerParts, rejoinerActor } from './rejoiner.ts';
+import { type BackupDependencies, Backups } from './backups.ts';
+import { type RecovererDependencies, type RecovererMessage, recovererActor } from './recoverer.ts';
+import { type RejoinerDependencies, rejoinerActor } from './rejoiner.ts';
 
-export interface RecoveryParts
-  extends Omit<RecovererParts, 'send' | 'directoryId'>,
-    Omit<RejoinerParts, 'isJoined'>,
-    Omit<BackupParts, 'olderHosts'> {
+export interface RecoveryDependencies
+  extends Omit<RecovererDependencies, 'send' | 'directoryId'>,
+    Omit<RejoinerDependencies, 'isJoined'>,
+    Omit<BackupDependencies, 'olderHosts'> {
   readonly boot: OpenedGroup['boot'];
   readonly links: PeerLinks;
   readonly router: Router;
@@ -38,36 +38,37 @@ export function startsUnconfirmedVms({ isOlder, record }: GroupMember): boolean 
 
 export class RecoveryCommands {
   readonly backups: Backups;
-  readonly #parts: RecoveryParts;
+  readonly #dependencies: RecoveryDependencies;
   readonly #recoverer: ActorRef<RecovererMessage>;
 
-  constructor(host: ActorHost, parts: RecoveryParts) {
-    const { boot, links, router, members } = parts;
-    this.#parts = parts;
+  constructor(host: ActorHost, dependencies: RecoveryDependencies) {
+    const { boot, links, router, members } = dependencies;
+    this.#dependencies = dependencies;
     const olderHosts = () =>
       members().flatMap((each) => (startsUnconfirmedVms(each) ? each.host : []));
-    this.backups = new Backups({ ...parts, olderHosts });
+    this.backups = new Backups({ ...dependencies, olderHosts });
     this.#recoverer = host.spawn(
       recovererActor({
-        ...parts,
+        ...dependencies,
         directoryId: boot.cluster.known.directoryId,
         send: (peer, body) => links.send(peer, { from: PATH, to: PATH, body }),
       }),
     );
     router.register(PATH, this.#recoverer, 'lose');
-    if (boot.isRejoining) host.spawn(rejoinerActor({ ...parts, isJoined: boot.isJoined }));
+    if (boot.isRejoining) host.spawn(rejoinerActor({ ...dependencies, isJoined: boot.isJoined }));
   }
 
-  recover(said: string, isDryRun: boolean, done: Completion<RecoveryReport>): void {
-    const operator = outcomeOf(() => accept(operatorName, 'the operator', said));
+  recover(input: string, isDryRun: boolean, done: Completion<RecoveryReport>): void {
+    const operator = outcomeOf(() => validateInput(operatorName, 'the operator', input));
     if (!operator.ok) return done(operator);
     const order = { type: 'recover', operator: operator.value, isDryRun, done } as const;
-    if (this.#recoverer.tell(order) !== 'accepted') done(failed(notNow(this.#parts.self)));
+    if (this.#recoverer.tell(order) !== 'accepted')
+      done(failed(agentUnavailableError(this.#dependencies.self)));
   }
 
-  addWitness(said: string, done: Completion<readonly GroupMember[]>): void {
-    const { drains, commands, members } = this.#parts;
-    const host = outcomeOf(() => accept(nodeId, 'the host', said));
+  addWitness(input: string, done: Completion<readonly GroupMember[]>): void {
+    const { drains, commands, members } = this.#dependencies;
+    const host = outcomeOf(() => validateInput(nodeId, 'the host', input));
     if (!host.ok) return done(host);
     drains.closeWitness(host.value, (closed) => {
       if (!closed.ok) return done(closed);
@@ -77,7 +78,7 @@ export class RecoveryCommands {
     });
   }
 
-  face(calls: OpenCalls, documents: DwcpNode['documents']): ClusterRecovery {
+  createFacade(calls: OpenCalls, documents: DwcpNode['documents']): ClusterRecovery {
     return {
       recover: (operator, { isDryRun = false } = {}) =>
         calls.begin((done) => this.recover(operator, isDryRun, done)),

@@ -63,15 +63,17 @@ export function* parseParts(parts: Iterable<string>, levels: number): Work<unkno
     text += part.slice(from);
     yield;
   }
-  return depth === 0 ? filledIn(readJson(outline + text), levels, inner) : null;
+  return depth === 0 ? fillInOutline(readJson(outline + text), levels, inner) : null;
 }
 
-function filledIn(value: unknown, levels: number, inner: readonly unknown[]): unknown {
+function fillInOutline(value: unknown, levels: number, inner: readonly unknown[]): unknown {
   if (!isContainer(value)) return value;
   if (levels === 0) return inner[(value as [number])[0]];
-  if (Array.isArray(value)) return value.map((each) => filledIn(each, levels - 1, inner));
+  if (Array.isArray(value)) return value.map((each) => fillInOutline(each, levels - 1, inner));
   const entries = Object.entries(value);
-  return Object.fromEntries(entries.map(([key, each]) => [key, filledIn(each, levels - 1, inner)]));
+  return Object.fromEntries(
+    entries.map(([key, each]) => [key, fillInOutline(each, levels - 1, inner)]),
+  );
 }
 
 function isContainer(value: unknown): value is object {

@@ -8,13 +8,13 @@ import type { RecoveryReport } from '../../ports/recovery.ts';
 import { Inquiry, type InquiryInput } from '../../protocols/recovery/inquiry.ts';
 import { recover } from '../../protocols/recovery/plan.ts';
 import {
-  recovering,
+  pbftUnsupportedError,
+  recoveryInProgressError,
   refusalToRecover,
-  silent,
-  underPbft,
+  unresponsiveHostsError,
 } from '../../protocols/recovery/refusal.ts';
 import type { Survivor } from '../../protocols/recovery/survivors.ts';
-import { doubted } from '../../protocols/recovery/unconfirmed.ts';
+import { markAsUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -22,16 +22,16 @@ import { encode } from '../consensus/record-fields.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
-import type { OffNotes } from '../node/custody/off-notes.ts';
-import type { PeerNews } from '../router.ts';
+import type { OffRecords } from '../node/custody/off-records.ts';
+import type { PeerEvent } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
 
-export interface RecovererParts extends Pick<SpawnedGroup, 'forceEra'> {
+export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceEra'> {
   readonly self: string;
   readonly directoryId: string;
   readonly log: AppliedLog;
   readonly view: NodeView;
-  readonly offNotes: OffNotes;
+  readonly offRecords: OffRecords;
   readonly random: Random;
   readonly wallMs: () => number;
   /** Opens a link that is made only on demand. True while it may still come up. */
@@ -47,7 +47,7 @@ interface Order {
 }
 
 export type RecovererMessage =
-  | PeerNews
+  | PeerEvent
   | Order
   | { readonly type: 'look' }
   | { readonly type: 'ended'; readonly outcome: Outcome<RecoveryReport> };
@@ -76,11 +76,13 @@ const messageSchema = z.object({
     .optional(),
 });
 
-export function recovererActor(parts: RecovererParts): SpawnOptions<Recoverer, RecovererMessage> {
+export function recovererActor(
+  dependencies: RecovererDependencies,
+): SpawnOptions<Recoverer, RecovererMessage> {
   return {
     name: 'recoverer',
     mailboxLimit: 8192,
-    initialState: () => new Recoverer(parts),
+    initialState: () => new Recoverer(dependencies),
     behavior: (recoverer, message, context) => {
       recoverer.receive(message, context);
       return recoverer;
@@ -89,12 +91,12 @@ export function recovererActor(parts: RecovererParts): SpawnOptions<Recoverer, R
 }
 
 class Recoverer {
-  readonly #parts: RecovererParts;
+  readonly #dependencies: RecovererDependencies;
   /** Stays set after a recovery, until the agent has restarted. */
   #open: { readonly id: string; readonly order: Order; readonly inquiry: Inquiry } | null = null;
 
-  constructor(parts: RecovererParts) {
-    this.#parts = parts;
+  constructor(dependencies: RecovererDependencies) {
+    this.#dependencies = dependencies;
   }
 
   receive(message: RecovererMessage, context: Context): void {
@@ -104,7 +106,7 @@ class Recoverer {
       case 'look':
         return this.#step({ type: 'look', nowUs: context.nowUs() }, context);
       case 'envelope':
-        return this.#heard(message.peer, message.envelope.body ?? new Uint8Array(), context);
+        return this.#onMessage(message.peer, message.envelope.body ?? new Uint8Array(), context);
       case 'ended':
         return this.#end(message.outcome, context);
       default:
@@ -113,9 +115,13 @@ class Recoverer {
   }
 
   #begin(order: Order, context: Context): void {
-    const { self, log, view, random, awaitsLink } = this.#parts;
-    const isPbft = log.machine.charter.era.engine === 'pbft';
-    const refusal = isPbft ? underPbft() : this.#open === null ? null : recovering();
+    const { self, log, view, random, awaitsLink } = this.#dependencies;
+    const isPbft = log.machine.eraVoting.era.engine === 'pbft';
+    const refusal = isPbft
+      ? pbftUnsupportedError()
+      : this.#open === null
+        ? null
+        : recoveryInProgressError();
     if (refusal !== null) return context.effect(() => order.done(failed(refusal)));
     const members = log.lastState().hosts.list();
     const peers = new Set([...members.map(({ host }) => host), ...view.links.keys()]);
@@ -126,11 +132,12 @@ class Recoverer {
     this.receive({ type: 'look' }, context);
   }
 
-  #heard(host: string, body: Uint8Array, context: Context): void {
+  #onMessage(host: string, body: Uint8Array, context: Context): void {
     const message = messageSchema.safeParse(readJson(new TextDecoder().decode(body))).data;
     if (message === undefined) return;
     const { id, survivor } = message;
-    if (survivor === undefined) this.#send(host, { id, survivor: this.#own() }, context);
+    if (survivor === undefined)
+      this.#send(host, { id, survivor: this.#describeOwnState() }, context);
     else if (id === this.#open?.id)
       this.#step({ type: 'answered', survivor: { ...survivor, host } }, context);
   }
@@ -141,20 +148,26 @@ class Recoverer {
     for (const effect of inquiry.step(input)) {
       if (effect.type === 'ask') this.#send(effect.peer, { id }, context);
       else if (effect.type === 'lookAgain') context.setTimer('look', effect.atUs, { type: 'look' });
-      else if (effect.type === 'giveUp') this.#end(failed(silent(effect.silent)), context);
+      else if (effect.type === 'giveUp')
+        this.#end(failed(unresponsiveHostsError(effect.silent)), context);
       else this.#decide(order, effect.answers, context);
     }
   }
 
   #decide({ operator, isDryRun }: Order, answers: readonly Survivor[], context: Context): void {
-    const { self, log, random, wallMs, forceEra } = this.#parts;
-    const [own, machine] = [this.#own(), log.lastState()];
-    const isPbft = machine.charter.era.engine === 'pbft';
-    const refusal = isPbft ? underPbft() : refusalToRecover(own, answers, machine);
+    const { self, log, random, wallMs, forceEra } = this.#dependencies;
+    const [own, machine] = [this.#describeOwnState(), log.lastState()];
+    const isPbft = machine.eraVoting.era.engine === 'pbft';
+    const refusal = isPbft ? pbftUnsupportedError() : refusalToRecover(own, answers, machine);
     if (refusal !== null) return this.#end(failed(refusal), context);
     const why = `"dwcp group recover" by ${operator} on ${self}`.slice(0, 200);
-    const terms = { identity: randomHex(random, 16), why, atMs: wallMs(), doubt: doubted };
-    const recovered = recover(machine, [own, ...answers], terms);
+    const parameters = {
+      identity: randomHex(random, 16),
+      why,
+      atMs: wallMs(),
+      markUnconfirmed: markAsUnconfirmed,
+    };
+    const recovered = recover(machine, [own, ...answers], parameters);
     const report = succeeded({ ...recovered, isDryRun, lastIndex: own.lastIndex });
     if (isDryRun) return this.#end(report, context);
     const stored = context.completion<void>((outcome) => {
@@ -169,8 +182,8 @@ class Recoverer {
     context.effect(() => done?.(outcome));
   }
 
-  #own(): Survivor {
-    const { self, directoryId, log, view, offNotes } = this.#parts;
+  #describeOwnState(): Survivor {
+    const { self, directoryId, log, view, offRecords } = this.#dependencies;
     const { appliedIndex, leader } = log.group();
     const managed = [...view.guests.values()].map(({ name: vm, epoch, state }) => {
       return { vm, epoch, isFrozen: state === 'fenced' || state === 'outcomeUnknown' };
@@ -191,11 +204,11 @@ class Recoverer {
       linked: [...view.links.keys()],
       isRecovering: this.#open?.order.isDryRun === false,
       copies: [...managed, ...arriving],
-      ended: offNotes.listEnded(),
+      ended: offRecords.listEnded(),
     };
   }
 
   #send(peer: string, message: object, context: Context): void {
-    context.effect(() => this.#parts.send(peer, encode(message)));
+    context.effect(() => this.#dependencies.send(peer, encode(message)));
   }
 }

@@ -9,7 +9,7 @@ import type { Storage } from '../../ports/storage.ts';
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
 import { Phases, type Transitions } from '../../protocols/phases.ts';
 import { failed } from '../../util/errors.ts';
-import { busy } from '../consensus/change-errors.ts';
+import { changeInProgressError } from '../consensus/change-errors.ts';
 import type { ChangesMessage } from '../consensus/changes.ts';
 import { REJOIN_KEY } from '../consensus/owner-records.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
@@ -17,7 +17,7 @@ import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { PeerBook } from '../membership/peers.ts';
 import type { NodeView } from '../view/view.ts';
 
-export interface RejoinerParts extends Pick<SpawnedGroup, 'log' | 'replica' | 'owner'> {
+export interface RejoinerDependencies extends Pick<SpawnedGroup, 'log' | 'replica' | 'owner'> {
   readonly self: string;
   readonly isJoined: boolean;
   readonly storage: Storage;
@@ -35,15 +35,15 @@ const TRANSITIONS: Transitions<Phase> = {
   voting: ['done'],
   done: [],
 };
-const LOOK_EVERY_US = 500_000;
+const POLL_INTERVAL_US = 500_000;
 const PROPOSAL_TIMEOUT_MS = 5_000;
 const VOTERS_WANTED = 3;
 
-export function rejoinerActor(parts: RejoinerParts): SpawnOptions<Rejoiner, Message> {
+export function rejoinerActor(dependencies: RejoinerDependencies): SpawnOptions<Rejoiner, Message> {
   return {
     name: 'rejoiner',
     mailboxLimit: 1,
-    initialState: (context) => new Rejoiner(parts, context),
+    initialState: (context) => new Rejoiner(dependencies, context),
     behavior: (rejoiner, message, context) => {
       rejoiner.receive(message, context);
       return rejoiner;
@@ -52,34 +52,38 @@ export function rejoinerActor(parts: RejoinerParts): SpawnOptions<Rejoiner, Mess
 }
 
 class Rejoiner {
-  readonly #parts: RejoinerParts;
+  readonly #dependencies: RejoinerDependencies;
   readonly #phases: Phases<Phase>;
 
-  constructor(parts: RejoinerParts, context: ActorContext<Message>) {
-    this.#parts = parts;
-    this.#phases = new Phases('rejoining', TRANSITIONS, parts.isJoined ? 'joining' : 'removing');
+  constructor(dependencies: RejoinerDependencies, context: ActorContext<Message>) {
+    this.#dependencies = dependencies;
+    this.#phases = new Phases(
+      'rejoining',
+      TRANSITIONS,
+      dependencies.isJoined ? 'joining' : 'removing',
+    );
     this.receive({ type: 'answered' }, context);
   }
 
   receive({ type }: Message, context: ActorContext<Message>): void {
-    if (type === 'look') return this.#look(context);
+    if (type === 'look') return this.#poll(context);
     if (this.#phases.is('done')) return;
-    context.setTimer('look', context.nowUs() + LOOK_EVERY_US, { type: 'look' });
+    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'look' });
   }
 
-  #look(context: ActorContext<Message>): void {
-    const { self: host, log, replica, owner, changes, storage } = this.#parts;
+  #poll(context: ActorContext<Message>): void {
+    const { self: host, log, replica, owner, changes, storage } = this.#dependencies;
     const done = context.completion<unknown>(() => ({ type: 'answered' }));
-    const skip = (): void => done(failed(busy('rejoining')));
-    const { hosts, charter } = log.machine;
+    const skip = (): void => done(failed(changeInProgressError('rejoining')));
+    const { hosts, eraVoting } = log.machine;
     const { leader, appliedIndex, commitIndex, voters } = log.group();
-    const isRaft = charter.era.engine === 'raft';
+    const isRaft = eraVoting.era.engine === 'raft';
     if (!log.hasCaughtUp) context.effect(() => this.#callPeers());
     if (this.#phases.is('removing')) {
       const isKnown = leader !== null && appliedIndex > 0 && appliedIndex >= commitIndex;
       // An empty directory has only the engine of the bootstrap, which may have changed since. Under
       // PBFT the voters admit this host in a later era.
-      const isAdmitted = leader !== null && charter.era.number > 1;
+      const isAdmitted = leader !== null && eraVoting.era.number > 1;
       if (!(isRaft ? isKnown : isAdmitted)) return context.effect(skip);
       if (isRaft && hosts.has(host)) {
         const command = encodeCommand({ type: 'dismiss', host, isFenced: true });
@@ -101,7 +105,7 @@ class Rejoiner {
 
   /** Hosts forget the address of a removed member, unless their configuration lists it. */
   #callPeers(): void {
-    const { peers, view } = this.#parts;
+    const { peers, view } = this.#dependencies;
     const unlinked = peers.opened().filter(({ id }) => !view.links.has(id));
     for (const peer of unlinked.slice(0, VOTERS_WANTED)) peers.call(peer, () => {});
   }

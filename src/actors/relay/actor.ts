@@ -2,21 +2,21 @@
  * The relay forwards connections between local programs, such as two QEMUs, over the links between
  * hosts. This actor performs the socket and link I/O for `RelayCore`.
  */
-import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
+import type { LocalConnection, LocalSockets, SocketAddress } from '../../ports/local-sockets.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import type { BulkLink } from '../../ports/transport.ts';
-import { parsePlace } from '../../protocols/relay/place.ts';
+import { parseEndpoint } from '../../protocols/relay/endpoint.ts';
 import { keyOf, RelayCore } from '../../protocols/relay/relay.ts';
 import {
   handshakeTimeoutUs,
   type RelaySettings,
   shouldEncode,
 } from '../../protocols/relay/settings.ts';
-import type { Carried, RelayEffect, RelayInput } from '../../protocols/relay/types.ts';
+import type { ConnectionRef, RelayEffect, RelayInput } from '../../protocols/relay/types.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { PeerNews } from '../router.ts';
+import type { PeerEvent } from '../router.ts';
 import { RelayedConnection } from './relayed-connection.ts';
 import { decodeRelay, encodeRelay } from './wire.ts';
 
@@ -31,7 +31,7 @@ export interface RelayOptions {
 }
 
 /** A local program has connected. If the mailbox is full, the sender closes the connection. */
-interface Taken {
+interface AcceptedConnection {
   readonly type: 'taken';
   readonly peer: string;
   readonly target: string;
@@ -39,10 +39,10 @@ interface Taken {
 }
 
 export type RelayMessageIn =
-  | PeerNews
-  | Taken
-  | ({ readonly type: 'reached'; readonly outcome: Outcome<LocalConnection> } & Carried)
-  | ({ readonly type: 'handshakeDue' } & Carried)
+  | PeerEvent
+  | AcceptedConnection
+  | ({ readonly type: 'reached'; readonly outcome: Outcome<LocalConnection> } & ConnectionRef)
+  | ({ readonly type: 'handshakeDue' } & ConnectionRef)
   | { readonly type: 'progressDue' }
   | { readonly type: 'input'; readonly input: RelayInput };
 
@@ -68,7 +68,7 @@ export class Relay {
   readonly #options: RelayOptions;
   readonly #core: RelayCore;
   readonly #links = new Map<string, BulkLink>();
-  readonly #carriages = new Map<string, RelayedConnection>();
+  readonly #connections = new Map<string, RelayedConnection>();
 
   constructor(options: RelayOptions) {
     this.#options = options;
@@ -89,27 +89,27 @@ export class Relay {
         log({ peer: message.peer, why: message.error.message }, 'a link is down');
         return this.#step({ type: 'linkDown', peer: message.peer }, context);
       case 'envelope': {
-        const said = decodeRelay(message.envelope.body ?? new Uint8Array());
-        if (said === null) return;
-        return this.#step({ type: 'heard', peer: message.peer, message: said }, context);
+        const relayMessage = decodeRelay(message.envelope.body ?? new Uint8Array());
+        if (relayMessage === null) return;
+        return this.#step({ type: 'heard', peer: message.peer, message: relayMessage }, context);
       }
       case 'taken':
-        return this.#taken(message, context);
+        return this.#onAccepted(message, context);
       case 'reached': {
         const { peer, connection, outcome } = message;
-        if (outcome.ok) this.#hold({ peer, connection }, outcome.value, false, context);
+        if (outcome.ok) this.#addConnection({ peer, connection }, outcome.value, false, context);
         const error = outcome.ok ? null : outcome.error.message;
         return this.#step({ type: 'dialled', peer, connection, error }, context);
       }
       case 'handshakeDue': {
         const stages = new Map(
-          [...this.#carriages].map(([key, each]) => [key, each.counters().stage]),
+          [...this.#connections].map(([key, each]) => [key, each.counters().stage]),
         );
         return this.#step({ ...message, stages }, context);
       }
       case 'progressDue':
-        for (const [connection, carriage] of this.#carriages) {
-          log({ connection, ...carriage.counters() }, 'a connection is being relayed');
+        for (const [connection, relayedConnection] of this.#connections) {
+          log({ connection, ...relayedConnection.counters() }, 'a connection is being relayed');
         }
         return this.#timeProgress(context);
       case 'input':
@@ -118,35 +118,40 @@ export class Relay {
   }
 
   close(): void {
-    for (const carriage of this.#carriages.values()) carriage.close();
-    this.#carriages.clear();
+    for (const relayedConnection of this.#connections.values()) relayedConnection.close();
+    this.#connections.clear();
   }
 
-  #taken({ peer, target, connection: local }: Taken, context: Context): void {
+  #onAccepted({ peer, target, connection: local }: AcceptedConnection, context: Context): void {
     const { random, settings } = this.#options;
-    const carried = { peer, connection: 1 + random.below(NUMBER_MAX) };
-    this.#hold(carried, local, true, context);
+    const connectionRef = { peer, connection: 1 + random.below(NUMBER_MAX) };
+    this.#addConnection(connectionRef, local, true, context);
     const path = this.#links.get(peer)?.pathFacts() ?? null;
     const dueUs = context.nowUs() + handshakeTimeoutUs(settings, path);
-    context.setTimer(keyOf(carried), dueUs, { type: 'handshakeDue', ...carried });
+    context.setTimer(keyOf(connectionRef), dueUs, { type: 'handshakeDue', ...connectionRef });
     const isEncoded = shouldEncode(settings, path);
-    this.#step({ type: 'accepted', ...carried, target, isEncoded }, context);
+    this.#step({ type: 'accepted', ...connectionRef, target, isEncoded }, context);
   }
 
-  #hold(carried: Carried, local: LocalConnection, beganHere: boolean, context: Context): void {
-    const carriage = new RelayedConnection({
+  #addConnection(
+    connectionRef: ConnectionRef,
+    local: LocalConnection,
+    beganHere: boolean,
+    context: Context,
+  ): void {
+    const relayedConnection = new RelayedConnection({
       local,
       beganHere,
-      transferId: carried.connection,
-      onSentAll: () => report({ type: 'sentAll', ...carried }, context),
-      onBroken: (reason) => report({ type: 'broke', ...carried, reason }, context),
+      transferId: connectionRef.connection,
+      onSentAll: () => report({ type: 'sentAll', ...connectionRef }, context),
+      onBroken: (reason) => report({ type: 'broke', ...connectionRef, reason }, context),
     });
-    this.#carriages.set(keyOf(carried), carriage);
+    this.#connections.set(keyOf(connectionRef), relayedConnection);
     this.#timeProgress(context);
   }
 
   #timeProgress(context: Context): void {
-    if (this.#carriages.size === 0) return;
+    if (this.#connections.size === 0) return;
     context.setTimer('progress', context.nowUs() + PROGRESS_US, { type: 'progressDue' });
   }
 
@@ -171,23 +176,26 @@ export class Relay {
         const done = context.completion<LocalConnection>((outcome) => {
           return { type: 'reached', peer, connection: effect.connection, outcome };
         });
-        return sockets.dial(parsePlace(effect.target) as Place, done);
+        return sockets.dial(parseEndpoint(effect.target) as SocketAddress, done);
       }
       case 'receive':
       case 'send':
-        return this.#carry(effect, context);
+        return this.#startTransfer(effect, context);
       case 'close':
         return this.#close(keyOf(effect), effect, context);
     }
   }
 
-  #carry(effect: RelayEffect & { type: 'receive' | 'send' }, context: Context): void {
+  #startTransfer(effect: RelayEffect & { type: 'receive' | 'send' }, context: Context): void {
     const { peer, connection } = effect;
-    const [carriage, link] = [this.#carriages.get(keyOf(effect)), this.#links.get(peer)];
-    assert(carriage !== undefined && link !== undefined, 'a relayed connection has a link');
+    const [relayedConnection, link] = [this.#connections.get(keyOf(effect)), this.#links.get(peer)];
+    assert(
+      relayedConnection !== undefined && link !== undefined,
+      'a relayed connection has a link',
+    );
     try {
-      if (effect.type === 'receive') carriage.receive(link, effect.isEncoded);
-      else carriage.send(link);
+      if (effect.type === 'receive') relayedConnection.receive(link, effect.isEncoded);
+      else relayedConnection.send(link);
     } catch (error) {
       if (!(error instanceof DwcpError)) throw error;
       report({ type: 'broke', peer, connection, reason: error.message }, context);
@@ -199,11 +207,14 @@ export class Relay {
     { peer, reason }: RelayEffect & { type: 'close' },
     context: Context,
   ): void {
-    const carriage = this.#carriages.get(connection);
-    this.#carriages.delete(connection);
+    const relayedConnection = this.#connections.get(connection);
+    this.#connections.delete(connection);
     context.cancelTimer(connection);
-    this.#options.log({ peer, connection, ...carriage?.counters(), reason }, 'a connection ended');
-    carriage?.close();
+    this.#options.log(
+      { peer, connection, ...relayedConnection?.counters(), reason },
+      'a connection ended',
+    );
+    relayedConnection?.close();
   }
 }
 

@@ -5,9 +5,9 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GroupView, VmOwner } from '../../api.ts';
-import type { LocalSockets, Look } from '../../ports/local-sockets.ts';
-import { follow, reachesCommit } from '../../protocols/relay/answers.ts';
-import { placeName } from '../../protocols/relay/place.ts';
+import type { DataInspector, LocalSockets } from '../../ports/local-sockets.ts';
+import { createStreamParser, parseUntilSuccess } from '../../protocols/relay/answers.ts';
+import { formatEndpoint } from '../../protocols/relay/endpoint.ts';
 import { type ListeningVm, vmsListeningOn } from '../../transports/socket-owners.ts';
 import { DwcpError, failed, succeeded } from '../../util/errors.ts';
 
@@ -24,7 +24,7 @@ export type AskAgent = () => Promise<{
  */
 const TIMEOUT_MS = 2_000;
 
-export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
+export function withOwnershipCheck(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
   return {
     ...sockets,
     dial: (place, done) => {
@@ -32,8 +32,10 @@ export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
         done(failed(new DwcpError('ERR_DWCP_PEER_UNREACHABLE', why)));
       const vms = vmsListeningOn(place);
       if (vms.length === 0)
-        return refuse(shut(`found no QEMU with a -name that listens on ${placeName(place)}`));
-      void objection(vms, askAgent).then((why) => {
+        return refuse(
+          describeRefusal(`found no QEMU with a -name that listens on ${formatEndpoint(place)}`),
+        );
+      void findRefusalReason(vms, askAgent).then((why) => {
         if (why !== null) return refuse(why);
         sockets.dial(place, (outcome) => {
           // Check ownership again at the end of the migration only if the destination QEMU starts
@@ -47,30 +49,34 @@ export function gated(sockets: LocalSockets, askAgent: AskAgent): LocalSockets {
   };
 }
 
-function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): Look {
-  const commits = follow(reachesCommit());
+function commitGate(vms: readonly ListeningVm[], askAgent: AskAgent): DataInspector {
+  const commits = createStreamParser(parseUntilSuccess());
   return (piece, pass) => {
-    if (commits(piece)) void objection(vms, askAgent).then(pass);
+    if (commits(piece)) void findRefusalReason(vms, askAgent).then(pass);
     else pass(null);
   };
 }
 
 /** The reason to refuse these VMs, or null. The promise never rejects. */
-async function objection(vms: readonly ListeningVm[], askAgent: AskAgent): Promise<string | null> {
+async function findRefusalReason(
+  vms: readonly ListeningVm[],
+  askAgent: AskAgent,
+): Promise<string | null> {
   try {
     const status = await Promise.race([askAgent(), delay(TIMEOUT_MS, null, { ref: false })]);
-    if (status === null) return shut('the agent did not answer in time');
+    if (status === null) return describeRefusal('the agent did not answer in time');
     const { node, group, owners } = status;
-    if (group.problem !== null) return shut(group.problem);
+    if (group.problem !== null) return describeRefusal(group.problem);
     const foreign = owners.find(
       ({ vm, owner }) => owner !== node && vms.some(({ name }) => name === vm),
     );
     return foreign === undefined
       ? null
-      : shut(`the cluster's log assigns ${foreign.vm} to ${foreign.owner}`);
+      : describeRefusal(`the cluster's log assigns ${foreign.vm} to ${foreign.owner}`);
   } catch (error) {
-    return shut((error as Error).message);
+    return describeRefusal((error as Error).message);
   }
 }
 
-const shut = (why: string): string => `the ownership check (--gate) refused the migration: ${why}`;
+const describeRefusal = (why: string): string =>
+  `the ownership check (--gate) refused the migration: ${why}`;

@@ -4,20 +4,20 @@
  */
 import type {
   CarriedCounters,
+  DataInspector,
   LocalConnection,
-  Look,
   Stage,
   Transcoder,
 } from '../../ports/local-sockets.ts';
 import type { BulkLink, ByteReceiver, ByteSender } from '../../ports/transport.ts';
-import { follow, stageAfterHandshake } from '../../protocols/relay/answers.ts';
+import { createStreamParser, stageAfterHandshake } from '../../protocols/relay/answers.ts';
 
 /**
- * Ids for the two directions of a relayed connection, the same on both hosts. `FORTH` carries data
- * from the connecting program to the listening one, and `BACK` carries the replies.
+ * Ids for the two directions of a relayed connection, the same on both hosts. `FORWARD_DIRECTION` carries data
+ * from the connecting program to the listening one, and `RETURN_DIRECTION` carries the replies.
  */
-const FORTH = 1;
-const BACK = 2;
+const FORWARD_DIRECTION = 1;
+const RETURN_DIRECTION = 2;
 const WINDOW_BYTES = 8 * 2 ** 20;
 const NO_SAVINGS = { zeroPages: 0, knownPages: 0, unchangedPages: 0, earlyWrites: 0 };
 
@@ -45,7 +45,7 @@ export class RelayedConnection {
    * How far the migration has got, inferred from the destination QEMU's replies. Used only when the
    * stream is not re-encoded. Null until the first reply.
    */
-  #answered: Stage | null = null;
+  #stageFromReplies: Stage | null = null;
   /**
    * How many parts must still finish before the connection may close: the sender, and the reader
    * that inspects the destination's replies, if there is one.
@@ -68,8 +68,12 @@ export class RelayedConnection {
       });
     }
     if (isEncoded) this.#transcoder = local.transcode(this.#gateFd ?? local.fd, onBroken);
-    const fd = this.#transcoder?.fd ?? (beganHere ? this.#tapAnswers() : local.fd);
-    const name = { transferId, epoch: beganHere ? BACK : FORTH, windowBytes: WINDOW_BYTES };
+    const fd = this.#transcoder?.fd ?? (beganHere ? this.#tapReplies() : local.fd);
+    const name = {
+      transferId,
+      epoch: beganHere ? RETURN_DIRECTION : FORWARD_DIRECTION,
+      windowBytes: WINDOW_BYTES,
+    };
     this.#receiver = link.receiveBytes({ ...name, connectPath: fd }, (event) => {
       if (event.type === 'failed') onBroken(event.error.message);
     });
@@ -79,9 +83,13 @@ export class RelayedConnection {
     const { local, transferId, beganHere, onBroken } = this.#options;
     const fd = this.#transcoder?.fd ?? this.#gateFd ?? local.fd;
     if (this.#receiver === null || fd < 0) return;
-    const name = { transferId, epoch: beganHere ? FORTH : BACK, windowBytes: WINDOW_BYTES };
+    const name = {
+      transferId,
+      epoch: beganHere ? FORWARD_DIRECTION : RETURN_DIRECTION,
+      windowBytes: WINDOW_BYTES,
+    };
     this.#sender = link.sendBytes({ ...name, listenPath: fd }, (event) => {
-      if (event.type === 'drained') this.#finishOne();
+      if (event.type === 'drained') this.#finishDirection();
       if (event.type === 'failed') onBroken(event.error.message);
     });
   }
@@ -96,7 +104,7 @@ export class RelayedConnection {
     // Decide whether migration data has started to flow. On the side where the program connected,
     // received bytes do not count, because they may be only the listener's greeting.
     const streamedBytes = this.#options.beganHere ? 0 : receivedBytes;
-    const stage = this.#answered ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
+    const stage = this.#stageFromReplies ?? (sentBytes + streamedBytes === 0 ? 'silent' : 'stream');
     return { encoded: false, wireBytes, stage, sentBytes, receivedBytes, ...NO_SAVINGS };
   }
 
@@ -107,20 +115,20 @@ export class RelayedConnection {
     this.#options.local.close();
   }
 
-  #tapAnswers(): number {
+  #tapReplies(): number {
     const { local, onBroken } = this.#options;
-    const stageAfter = follow(stageAfterHandshake());
-    const look: Look = (piece, pass) => {
-      this.#answered = stageAfter(piece) ?? this.#answered ?? 'handshake';
+    const stageAfter = createStreamParser(stageAfterHandshake());
+    const inspect: DataInspector = (piece, pass) => {
+      this.#stageFromReplies = stageAfter(piece) ?? this.#stageFromReplies ?? 'handshake';
       pass(null);
     };
     this.#unfinished += 1;
-    return local.tap('toProgram', look, (reason) =>
-      reason === null ? this.#finishOne() : onBroken(reason),
+    return local.tap('toProgram', inspect, (reason) =>
+      reason === null ? this.#finishDirection() : onBroken(reason),
     );
   }
 
-  #finishOne(): void {
+  #finishDirection(): void {
     this.#unfinished -= 1;
     if (this.#unfinished === 0) this.#options.onSentAll();
   }

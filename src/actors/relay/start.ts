@@ -3,9 +3,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { type NativePageCache, openPageCache } from '../../native.ts';
-import type { LocalConnection, LocalSockets, Place } from '../../ports/local-sockets.ts';
+import type { LocalConnection, LocalSockets, SocketAddress } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { placeName } from '../../protocols/relay/place.ts';
+import { formatEndpoint } from '../../protocols/relay/endpoint.ts';
 import { RELAY_DEFAULTS, type RelaySettings } from '../../protocols/relay/settings.ts';
 import { systemClock } from '../../system/clock.ts';
 import { systemRandom } from '../../system/random.ts';
@@ -13,19 +13,19 @@ import { createLocalSockets } from '../../transports/local-sockets.ts';
 import { createNativeBulkTransport } from '../../transports/native-bulk.ts';
 import { createTlsControlTransport } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import type { ActorRef } from '../host/system.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from '../link/spawn.ts';
-import { nobody, PeerLinks, Router } from '../router.ts';
+import { discardingActor, PeerLinks, Router } from '../router.ts';
 import { type RelayMessageIn, relayActor } from './actor.ts';
-import { type AskAgent, gated } from './gate.ts';
+import { type AskAgent, withOwnershipCheck } from './gate.ts';
 
 /**
  * How long a stopping relay waits for its shutdown notice to reach the peers. Without the notice
  * they would assume a network outage, and keep their connections waiting.
  */
-const FAREWELL_MS = 100;
+const SHUTDOWN_NOTICE_MS = 100;
 
 export interface StartRelayOptions {
   readonly identity: NodeIdentity;
@@ -34,7 +34,7 @@ export interface StartRelayOptions {
   readonly listen: HostPort;
   readonly forwards: readonly Forward[];
   /** The local addresses that peers may ask this relay to connect to. */
-  readonly accept: readonly Place[];
+  readonly accept: readonly SocketAddress[];
   readonly settings?: Partial<RelaySettings>;
   /** Caches received pages, so that peers need not send them again. */
   readonly cache?: { readonly dir: string; readonly maxBytes: number } | null;
@@ -47,9 +47,9 @@ export interface StartRelayOptions {
 
 /** A client that connects to `from` on this host reaches `to` on the peer. */
 export interface Forward {
-  readonly from: Place;
+  readonly from: SocketAddress;
   readonly peer: string;
-  readonly to: Place;
+  readonly to: SocketAddress;
 }
 
 export interface StartedRelay {
@@ -71,7 +71,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   const stop = async (): Promise<void> => {
     for (const listener of open.splice(0)) listener.close();
     relay.tell({ type: 'input', input: { type: 'stopping' } });
-    await delay(FAREWELL_MS);
+    await delay(SHUTDOWN_NOTICE_MS);
     await new Promise<void>((resolve) => host.shutdown(resolve));
     cache?.close();
   };
@@ -80,16 +80,16 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
     uid: options.uid ?? null,
     onStranger: (place, uid) =>
       log(
-        { place: placeName(place), uid },
+        { place: formatEndpoint(place), uid },
         'refused a connection from another user; allow that user with --user',
       ),
   });
   const random = systemRandom();
   const links = new PeerLinks();
-  const accepted = new Set(options.accept.map(placeName));
+  const accepted = new Set(options.accept.map(formatEndpoint));
   const relay = host.spawn(
     relayActor({
-      sockets: options.gate ? gated(sockets, options.gate) : sockets,
+      sockets: options.gate ? withOwnershipCheck(sockets, options.gate) : sockets,
       settings: { ...RELAY_DEFAULTS, ...options.settings },
       log,
       random: random.stream('relay'),
@@ -99,8 +99,8 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   );
   try {
     for (const forward of forwards) open.push(await listenFor(forward, sockets, relay));
-    const report = new Router(nobody(), links).register('relay', relay, 'lose');
-    const ports = await promised<ListeningPorts>((done) => {
+    const report = new Router(discardingActor(), links).register('relay', relay, 'lose');
+    const ports = await toPromise<ListeningPorts>((done) => {
       spawnLinks(host, {
         nodeId: identity.nodeId,
         peers,
@@ -132,10 +132,10 @@ function listenFor(
   relay: ActorRef<RelayMessageIn>,
 ): Promise<{ close(): void }> {
   const take = (connection: LocalConnection): void => {
-    const told = relay.tell({ type: 'taken', peer, target: placeName(to), connection });
-    if (told !== 'accepted') connection.close();
+    const tellResult = relay.tell({ type: 'taken', peer, target: formatEndpoint(to), connection });
+    if (tellResult !== 'accepted') connection.close();
   };
-  return promised((done) => sockets.listen(from, take, done));
+  return toPromise((done) => sockets.listen(from, take, done));
 }
 
 function openCache(dir: string, maxBytes: number): NativePageCache {
@@ -150,13 +150,13 @@ function openCache(dir: string, maxBytes: number): NativePageCache {
 }
 
 function requirePeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
-  const stranger = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
-  if (stranger === undefined) return;
+  const unknownPeerForward = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
+  if (unknownPeerForward === undefined) return;
   throw new DwcpError(
     'ERR_DWCP_CONFIG',
-    `the relay cannot forward to "${stranger.peer}", which is not a peer: no --peer option names that host`,
+    `the relay cannot forward to "${unknownPeerForward.peer}", which is not a peer: no --peer option names that host`,
     {
-      hint: `Give its address with: --peer ${stranger.peer}=HOST:PORT`,
+      hint: `Give its address with: --peer ${unknownPeerForward.peer}=HOST:PORT`,
     },
   );
 }

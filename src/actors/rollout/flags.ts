@@ -10,17 +10,17 @@ import {
   type RolloutStatus,
 } from '../../ports/rollout.ts';
 import { evaluate } from '../../protocols/rollout/evaluation.ts';
-import { obey } from '../../protocols/rollout/orders.ts';
-import { includes, isOpen, percentOf } from '../../protocols/rollout/rollout.ts';
-import { judge } from '../../protocols/rollout/verdict.ts';
+import { applyOrder } from '../../protocols/rollout/orders.ts';
+import { includesHost, isOpen, percentOf } from '../../protocols/rollout/rollout.ts';
+import { evaluateStep } from '../../protocols/rollout/verdict.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { operatorName } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import type { OpenCalls } from '../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { Protocol, ProtocolParts } from '../protocols.ts';
-import type { PeerNews } from '../router.ts';
+import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerEvent } from '../router.ts';
 import { rolloutActor } from './actor.ts';
 import { acceptOrder, acceptRules } from './forms.ts';
 import { Rollouts } from './rollouts.ts';
@@ -28,11 +28,11 @@ import { Rollouts } from './rollouts.ts';
 export class NodeFlags {
   readonly protocol: Protocol = {
     prefix: 'rollout',
-    spawn: (host, parts) => this.#spawn(host, parts),
+    spawn: (host, dependencies) => this.#spawn(host, dependencies),
   };
   readonly #self: string;
   #rules: FlagRules = {};
-  #parts: ProtocolParts | null = null;
+  #dependencies: ProtocolDependencies | null = null;
   #rollouts: Rollouts | null = null;
 
   constructor(self: string) {
@@ -42,16 +42,23 @@ export class NodeFlags {
   /**
    * Returns the public feature flag API. `calls` fails its pending requests when the host stops.
    */
-  face(calls: OpenCalls): Flags {
+  createFacade(calls: OpenCalls): Flags {
     return {
       list: () => FLAGS.map((flag) => this.status(flag)),
       setRules: (rules) => {
         this.#rules = acceptRules(rules);
-        this.#parts?.log({ audit: 'flags', rules: this.#rules }, 'the rules for flags were set');
+        this.#dependencies?.log(
+          { audit: 'flags', rules: this.#rules },
+          'the rules for flags were set',
+        );
       },
       order: (order, operator) =>
         calls.begin((done) =>
-          this.order(acceptOrder(order), accept(operatorName, 'the operator', operator), done),
+          this.order(
+            acceptOrder(order),
+            validateInput(operatorName, 'the operator', operator),
+            done,
+          ),
         ),
     };
   }
@@ -61,23 +68,27 @@ export class NodeFlags {
   }
 
   order(order: RolloutOrder, operator: string, done: Completion<void>): void {
-    const [parts, rollouts] = [this.#parts, this.#rollouts];
-    assert(parts !== null && rollouts !== null, 'the node has started');
-    parts.log({ audit: 'rollout', ...order, by: operator }, 'received a roll-out command');
+    const [dependencies, rollouts] = [this.#dependencies, this.#rollouts];
+    assert(dependencies !== null && rollouts !== null, 'the node has started');
+    dependencies.log({ audit: 'rollout', ...order, by: operator }, 'received a roll-out command');
     const next = () =>
-      obey(rollouts.withEvidence(order.flag), { order, operator, hosts: parts.group.hosts() });
+      applyOrder(rollouts.withEvidence(order.flag), {
+        order,
+        operator,
+        hosts: dependencies.group.hosts(),
+      });
     rollouts.change(order.flag, next, done);
   }
 
-  #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
-    const { flags: choices, events$ } = parts.view;
-    this.#parts = parts;
+  #spawn(host: ActorHost, dependencies: ProtocolDependencies): ActorRef<PeerEvent> {
+    const { flags: choices, events$ } = dependencies.view;
+    this.#dependencies = dependencies;
     choices.isOn = (flag) => this.#valueOf(flag).value;
-    this.#rollouts = new Rollouts(parts);
-    const actor = host.spawn(rolloutActor(this.#rollouts, parts));
+    this.#rollouts = new Rollouts(dependencies);
+    const actor = host.spawn(rolloutActor(this.#rollouts, dependencies));
     events$.subscribe((event) => {
       if (event.type !== 'migration') return;
-      for (const moved of choices.evidenceIn(event.status)) actor.tell(moved);
+      for (const evidence of choices.flagResultsOf(event.status)) actor.tell(evidence);
     });
     return actor;
   }
@@ -89,9 +100,10 @@ export class NodeFlags {
   #rolloutOf(flag: Flag): RolloutStatus | null {
     const rollout = this.#rollouts?.withEvidence(flag) ?? null;
     if (rollout === null) return null;
-    const { terms, phase, moves, decisions } = rollout;
-    const hosts = this.#parts?.group.hosts().filter((host) => includes(rollout, host)) ?? [];
-    const evidence = isOpen(rollout) ? judge(moves, terms).reason : null;
-    return { phase, percent: percentOf(rollout), hosts, evidence, ...terms, decisions };
+    const { terms: parameters, phase, moves: migrations, decisions } = rollout;
+    const hosts =
+      this.#dependencies?.group.hosts().filter((host) => includesHost(rollout, host)) ?? [];
+    const evidence = isOpen(rollout) ? evaluateStep(migrations, parameters).reason : null;
+    return { phase, percent: percentOf(rollout), hosts, evidence, ...parameters, decisions };
   }
 }

@@ -7,13 +7,13 @@ import {
   ROLLOUT_PHASES,
   type RolloutOrder,
 } from '../../ports/rollout.ts';
-import { DEFAULT_TERMS } from '../../protocols/rollout/orders.ts';
+import { DEFAULT_PARAMETERS } from '../../protocols/rollout/orders.ts';
 import {
   DECISIONS_MAX,
   isOpen,
-  MOVES_MAX,
+  MIGRATIONS_MAX,
+  type MigrationObservation,
   type Rollout,
-  type SeenMigration,
 } from '../../protocols/rollout/rollout.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -39,21 +39,21 @@ const rule = z.strictObject({
 });
 const rules = z.partialRecord(flag, rule.partial());
 
-const terms = z.object({
+const parametersSchema = z.object({
   steps: z
     .array(z.int())
     .refine(risesTo100, 'expected percentages that rise to 100')
-    .default([...DEFAULT_TERMS.steps]),
-  soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_TERMS.soakMs),
-  minMoves: z.int().min(5).max(MOVES_MAX).default(DEFAULT_TERMS.minMoves),
-  tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_TERMS.tolerancePercent),
+    .default([...DEFAULT_PARAMETERS.steps]),
+  soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_PARAMETERS.soakMs),
+  minMoves: z.int().min(5).max(MIGRATIONS_MAX).default(DEFAULT_PARAMETERS.minMoves),
+  tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_PARAMETERS.tolerancePercent),
 });
 const order = z.discriminatedUnion('type', [
-  z.strictObject({ type: z.literal('start'), flag, terms: terms.strict().prefault({}) }),
+  z.strictObject({ type: z.literal('start'), flag, terms: parametersSchema.strict().prefault({}) }),
   z.strictObject({ type: z.enum(ROLLOUT_ORDERS), flag }),
 ]);
 
-const move = z.object({
+const seenMigrationSchema = z.object({
   id: z.string().max(64),
   isOn: z.boolean(),
   msPerGib: z.number().min(0).nullable(),
@@ -61,14 +61,14 @@ const move = z.object({
 const rollout = z
   .object({
     flag,
-    terms,
+    terms: parametersSchema,
     cuts: z.array(count),
     step: count,
     phase,
     decisions: z
       .array(z.object({ by: text, phase, percent: count, reason: text }))
       .max(DECISIONS_MAX),
-    moves: z.array(move).max(2 * MOVES_MAX),
+    moves: z.array(seenMigrationSchema).max(2 * MIGRATIONS_MAX),
   })
   .refine((each) => each.cuts.length === each.terms.steps.length)
   // `step` must be a valid index, and must not be the last one while the roll-out is unfinished.
@@ -80,7 +80,8 @@ export const ROLLOUTS: DocumentKind<Rollout> = {
   schema: rollout,
   // Two voters' proposals count as the same if they differ only in the operator's name. The stored
   // roll-out keeps the first operator's name.
-  seconds: (own, draft) => unsigned(own) === unsigned(draft),
+  seconds: (ownDocument, draft) =>
+    jsonWithoutLastAuthor(ownDocument) === jsonWithoutLastAuthor(draft),
 };
 
 export function acceptRules(value: unknown): FlagRules {
@@ -92,11 +93,11 @@ export function acceptOrder(value: unknown): RolloutOrder {
   return accept(order, value, 'ERR_DWCP_USAGE', 'See: dwcp rollout start --help');
 }
 
-export function readMove(note: string): SeenMigration | null {
-  return move.safeParse(readJson(note)).data ?? null;
+export function parseSeenMigration(note: string): MigrationObservation | null {
+  return seenMigrationSchema.safeParse(readJson(note)).data ?? null;
 }
 
-function unsigned(value: Rollout): string {
+function jsonWithoutLastAuthor(value: Rollout): string {
   const last = value.decisions.at(-1);
   const decisions = value.decisions.map((each) => (each === last ? { ...each, by: '' } : each));
   return JSON.stringify(rollout.parse({ ...value, decisions }));

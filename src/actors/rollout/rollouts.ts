@@ -4,30 +4,32 @@
  * decision.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { isOpen, type Rollout, withMoves } from '../../protocols/rollout/rollout.ts';
-import { Shelf, type ShelfParts } from '../consensus/shelf.ts';
-import type { Moved } from '../view/flag-choices.ts';
-import { ROLLOUTS, readMove } from './forms.ts';
+import { isOpen, type Rollout, withMigrations } from '../../protocols/rollout/rollout.ts';
+import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
+import type { MigrationObserved } from '../view/flag-choices.ts';
+import { parseSeenMigration, ROLLOUTS } from './forms.ts';
 
 export class Rollouts extends Shelf<Rollout> {
-  constructor(parts: ShelfParts) {
-    super(parts, ROLLOUTS);
+  constructor(dependencies: ShelfDependencies) {
+    super(dependencies, ROLLOUTS);
   }
 
   withEvidence(flag: Flag): Rollout | null {
     const rollout = this.get(flag);
-    const noted = this.document(flag)?.notes.flatMap((note) => readMove(note) ?? []);
-    return rollout && withMoves(rollout, noted ?? []);
+    const recordedMigrations = this.document(flag)?.notes.flatMap(
+      (note) => parseSeenMigration(note) ?? [],
+    );
+    return rollout && withMigrations(rollout, recordedMigrations ?? []);
   }
 
   /**
    * Writes a finished migration's result to the replicated log, if the flag's roll-out is open and
    * still needs such results. A failed write is ignored: it only means one result fewer.
    */
-  witness({ flag, move }: Moved): void {
+  recordMigrationResult({ flag, migration }: MigrationObserved): void {
     const rollout = this.withEvidence(flag);
     if (rollout === null || !isOpen(rollout)) return;
-    const isSampled = withMoves(rollout, [move]).moves.includes(move);
-    if (isSampled) this.annotate(flag, JSON.stringify(move), () => {});
+    const isSampled = withMigrations(rollout, [migration]).moves.includes(migration);
+    if (isSampled) this.annotate(flag, JSON.stringify(migration), () => {});
   }
 }

@@ -1,13 +1,18 @@
 /** Builds this host's resource report, and decides which changes must be gossiped immediately. */
 import type { HostReport } from '../../ports/group/host-record.ts';
-import type { ProtocolParts } from '../protocols.ts';
+import type { ProtocolDependencies } from '../protocols.ts';
 
-const ROOM_SHARE = 0.1;
+const FREE_MEMORY_CHANGE_SHARE = 0.1;
 const LOAD_SHARE = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
 const EXPIRY_NOTICE_MS = 300_000;
 
-export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolParts): HostReport {
+export function ownReport({
+  figures,
+  labels,
+  view,
+  memoryLimitBytes,
+}: ProtocolDependencies): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const { shutdown } = view;
@@ -21,25 +26,29 @@ export function ownReport({ figures, labels, view, memoryLimitBytes }: ProtocolP
   };
   if (!memoryLimitBytes) return report;
   const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
-  const roomBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));
-  return { ...report, memoryBytes, roomBytes };
+  const freeMemoryBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));
+  return { ...report, memoryBytes, roomBytes: freeMemoryBytes };
 }
 
 /**
  * Whether a host's resource report has changed enough to gossip at once. Free memory and load
  * fluctuate constantly, so only a large change in either counts.
  */
-export function isNews(before: HostReport, now: HostReport): boolean {
+export function hasChangedSignificantly(before: HostReport, now: HostReport): boolean {
   return (
     before.hasExpiringCredentials !== now.hasExpiringCredentials ||
     before.guests !== now.guests ||
     before.guestBytes !== now.guestBytes ||
-    Math.abs(before.roomBytes - now.roomBytes) > ROOM_SHARE * now.memoryBytes ||
+    Math.abs(before.roomBytes - now.roomBytes) > FREE_MEMORY_CHANGE_SHARE * now.memoryBytes ||
     Math.abs(before.load - now.load) > LOAD_SHARE * now.processors
   );
 }
 
 /** Detects impossible figures, with which a faulty host could attract VMs. */
-export function looksWrong({ roomBytes, memoryBytes, load }: HostReport): boolean {
-  return roomBytes > memoryBytes || load < 0;
+export function isImplausible({
+  roomBytes: freeMemoryBytes,
+  memoryBytes,
+  load,
+}: HostReport): boolean {
+  return freeMemoryBytes > memoryBytes || load < 0;
 }

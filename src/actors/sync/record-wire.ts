@@ -7,9 +7,9 @@ import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
-import type { RecordMessage, TravellingRecord } from '../../protocols/sync/record-types.ts';
+import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_MAX } from '../../protocols/sync/records.ts';
-import { decoded, isCount } from '../membership/wire.ts';
+import { isCount, tryDecode } from '../membership/wire.ts';
 
 /**
  * The limit for a record's body plus signature, chosen so that a full batch fits one control frame.
@@ -22,21 +22,28 @@ export function encodeRecords({ type, ...fields }: RecordMessage): Uint8Array {
 
 /** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeRecords(body: Uint8Array): RecordMessage | null {
-  const { digest, versions, records } = decoded(dwcp.RecordMessage, body) ?? {};
+  const { digest, versions, records } = tryDecode(dwcp.RecordMessage, body) ?? {};
   if (digest) {
     const sums = digest.sums ?? [];
     return isBucketCount(sums.length) ? { type: 'digest', sums } : null;
   }
   if (versions) {
     const bucketCount = versions.bucketCount ?? 0;
-    const listed = (versions.versions ?? []).map(versionIn);
+    const decodedVersions = (versions.versions ?? []).map(versionFromWire);
     if (!isBucketCount(bucketCount)) return null;
-    return { type: 'versions', bucketCount, buckets: versions.buckets ?? [], versions: listed };
+    return {
+      type: 'versions',
+      bucketCount,
+      buckets: versions.buckets ?? [],
+      versions: decodedVersions,
+    };
   }
   if (!records) return null;
   return {
     type: 'records',
-    records: (records.records ?? []).slice(0, RECORDS_MAX).flatMap((each) => recordIn(each) ?? []),
+    records: (records.records ?? [])
+      .slice(0, RECORDS_MAX)
+      .flatMap((each) => signedRecordFromWire(each) ?? []),
     wanted: (records.wanted ?? []).slice(0, RECORDS_MAX),
   };
 }
@@ -45,7 +52,7 @@ function isBucketCount(count: number): boolean {
   return count >= 1 && count <= BUCKETS_MAX;
 }
 
-function versionIn({ host, version }: dwcp.IRecordVersion): RecordVersion {
+function versionFromWire({ host, version }: dwcp.IRecordVersion): RecordVersion {
   return { host: host ?? '', version: version ?? 0 };
 }
 
@@ -53,9 +60,9 @@ function versionIn({ host, version }: dwcp.IRecordVersion): RecordVersion {
  * Decodes a host record, or returns null if it is invalid. The bytes are copied, because a subarray
  * would keep the whole network frame in memory as long as the record.
  */
-function recordIn(wire: dwcp.ISignedRecord): TravellingRecord | null {
+function signedRecordFromWire(wire: dwcp.ISignedRecord): TransmittedRecord | null {
   const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];
-  const record = { ...versionIn(wire), body, proof, ageMs: wire.ageMs ?? 0 };
+  const record = { ...versionFromWire(wire), body, proof, ageMs: wire.ageMs ?? 0 };
   const fits = body.length + proof.length <= RECORD_BYTES_MAX;
   return fits && isCount(record.version) && isCount(record.ageMs * 1_000) ? record : null;
 }
@@ -66,8 +73,8 @@ export function encodeReport(report: HostReport): Uint8Array {
 
 /** Returns null if the body cannot be decoded. */
 export function decodeReport(body: Uint8Array): HostReport | null {
-  const wire = decoded(dwcp.RecordReport, body);
-  return wire === null ? null : reportIn(wire);
+  const wire = tryDecode(dwcp.RecordReport, body);
+  return wire === null ? null : reportFromWire(wire);
 }
 
 export function recordToWire({ ageMs, isStale, ...report }: HostRecord): dwcp.IShownRecord {
@@ -75,10 +82,10 @@ export function recordToWire({ ageMs, isStale, ...report }: HostRecord): dwcp.IS
 }
 
 export function recordFromWire({ report, ageMs, isStale }: dwcp.IShownRecord): HostRecord {
-  return { ...reportIn(report ?? {}), ageMs: ageMs ?? 0, isStale: isStale ?? false };
+  return { ...reportFromWire(report ?? {}), ageMs: ageMs ?? 0, isStale: isStale ?? false };
 }
 
-function reportIn(wire: dwcp.IRecordReport): HostReport {
+function reportFromWire(wire: dwcp.IRecordReport): HostReport {
   const load = wire.load ?? 0;
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
   return {

@@ -7,36 +7,36 @@ import type { RecordInput } from '../../protocols/sync/record-types.ts';
 import { predatesBoot, Records, ROUND_US } from '../../protocols/sync/records.ts';
 import { firstBeatUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
-import { type HostsNews, spawnBody } from '../membership/actor-body.ts';
-import type { Protocol, ProtocolParts } from '../protocols.ts';
-import type { PeerNews } from '../router.ts';
-import { isNews, looksWrong, ownReport } from './own-report.ts';
+import { type HostsMessage, spawnBody } from '../membership/actor-body.ts';
+import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerEvent } from '../router.ts';
+import { hasChangedSignificantly, isImplausible, ownReport } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
 
-type RecordNews = PeerNews | HostsNews | { readonly type: 'round' | 'announce' };
-type Context = ActorContext<RecordNews>;
+type RecordActorMessage = PeerEvent | HostsMessage | { readonly type: 'round' | 'announce' };
+type Context = ActorContext<RecordActorMessage>;
 
 export const recordsProtocol: Protocol = {
   prefix: 'records',
-  spawn: (host, parts) =>
-    spawnBody<RecordNews>(
+  spawn: (host, dependencies) =>
+    spawnBody<RecordActorMessage>(
       host,
       'records',
-      parts.group,
-      (context) => new RecordActor(parts, context),
+      dependencies.group,
+      (context) => new RecordActor(dependencies, context),
     ),
 };
 
 class RecordActor {
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #core: Records;
   readonly #peers = new Set<string>();
   /** Peers already logged for forwarding a forged record. Each is logged once per connection. */
-  readonly #named = new Set<string>();
+  readonly #loggedForgers = new Set<string>();
 
-  constructor(parts: ProtocolParts, context: Context) {
-    const { self, group, notary, random, view } = parts;
-    this.#parts = parts;
+  constructor(dependencies: ProtocolDependencies, context: Context) {
+    const { self, group, notary, random, view } = dependencies;
+    this.#dependencies = dependencies;
     this.#core = new Records({
       self,
       notary,
@@ -48,66 +48,73 @@ class RecordActor {
     context.setTimer('round', context.nowUs(), { type: 'round' });
   }
 
-  receive(news: RecordNews, context: Context): void {
-    const input = this.#inputOf(news, context);
+  receive(message: RecordActorMessage, context: Context): void {
+    const input = this.#inputOf(message, context);
     if (input === null) return;
     for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() })) {
-      if (effect.type === 'forged') this.#name(effect.from, effect.host);
-      else context.effect(() => this.#parts.send(effect.to, encodeRecords(effect.message)));
+      if (effect.type === 'forged') this.#logForgery(effect.from, effect.host);
+      else context.effect(() => this.#dependencies.send(effect.to, encodeRecords(effect.message)));
     }
-    if (input.type === 'heard') this.#judge(input.from, context);
+    if (input.type === 'heard') this.#checkRecordPlausible(input.from, context);
   }
 
-  #judge(peer: string, context: Context): void {
+  #checkRecordPlausible(peer: string, context: Context): void {
     const record = this.#recordOf(peer, context.nowUs());
-    if (record === null || !looksWrong(record)) return;
-    context.effect(() => this.#parts.group.suspect(peer, 'impossible free memory or load'));
+    if (record === null || !isImplausible(record)) return;
+    context.effect(() => this.#dependencies.group.suspect(peer, 'impossible free memory or load'));
   }
 
-  #inputOf(news: RecordNews, context: Context): RecordInput | null {
-    switch (news.type) {
+  #inputOf(event: RecordActorMessage, context: Context): RecordInput | null {
+    switch (event.type) {
       case 'hosts':
-        return { type: 'hosts', hosts: new Set(this.#parts.group.hosts()) };
+        return { type: 'hosts', hosts: new Set(this.#dependencies.group.hosts()) };
       case 'round': {
-        context.setTimer('round', firstBeatUs(context.nowUs(), ROUND_US), news);
-        const before = this.#recordOf(this.#parts.self, context.nowUs());
-        const now = ownReport(this.#parts);
+        context.setTimer('round', firstBeatUs(context.nowUs(), ROUND_US), event);
+        const before = this.#recordOf(this.#dependencies.self, context.nowUs());
+        const now = ownReport(this.#dependencies);
         return {
           type: 'round',
           body: encodeReport(now),
-          isNews: before === null || isNews(before, now),
+          isSignificantChange: before === null || hasChangedSignificantly(before, now),
         };
       }
       case 'announce':
-        return { type: 'announce', body: encodeReport(ownReport(this.#parts)) };
+        return { type: 'announce', body: encodeReport(ownReport(this.#dependencies)) };
       case 'linkUp':
-        return { type: 'peers', peers: [...this.#peers.add(news.peer)] };
+        return { type: 'peers', peers: [...this.#peers.add(event.peer)] };
       case 'linkDown':
-        this.#peers.delete(news.peer);
-        this.#named.delete(news.peer);
+        this.#peers.delete(event.peer);
+        this.#loggedForgers.delete(event.peer);
         return { type: 'peers', peers: [...this.#peers] };
       case 'envelope': {
-        const message = decodeRecords(news.envelope.body ?? new Uint8Array());
-        return message === null ? null : { type: 'heard', from: news.peer, message };
+        const message = decodeRecords(event.envelope.body ?? new Uint8Array());
+        return message === null ? null : { type: 'heard', from: event.peer, message };
       }
     }
   }
 
-  #name(peer: string, host: string): void {
-    if (this.#named.has(peer)) return;
-    this.#named.add(peer);
+  #logForgery(peer: string, host: string): void {
+    if (this.#loggedForgers.has(peer)) return;
+    this.#loggedForgers.add(peer);
     const what = `refused: ${peer} forwarded a host record that ${host} has not signed`;
-    this.#parts.log({ peer, host, code: 'ERR_DWCP_IDENTITY' }, what);
+    this.#dependencies.log({ peer, host, code: 'ERR_DWCP_IDENTITY' }, what);
   }
 
   #recordOf(host: string, nowUs: number): HostRecord | null {
-    const held = this.#core.get(host);
-    const report = held === null ? null : decodeReport(held.body);
-    if (held === null || report === null) return null;
-    const ageMs = Math.round((nowUs - held.writtenUs) / 1_000);
+    const hostRecord = this.#core.get(host);
+    const report = hostRecord === null ? null : decodeReport(hostRecord.body);
+    if (hostRecord === null || report === null) return null;
+    const ageMs = Math.round((nowUs - hostRecord.writtenUs) / 1_000);
     const { shutdown: _shutdown, hasExpiringCredentials: _expiring, ...returned } = report;
     // The log may learn of the host's return before its next record arrives.
-    const isBack = predatesBoot(held, this.#parts.applied.machine.bootOf(host)?.bootCount ?? 0);
-    return { ...(isBack ? returned : report), ageMs, isStale: this.#core.isStale(held, nowUs) };
+    const isBack = predatesBoot(
+      hostRecord,
+      this.#dependencies.applied.machine.bootOf(host)?.bootCount ?? 0,
+    );
+    return {
+      ...(isBack ? returned : report),
+      ageMs,
+      isStale: this.#core.isStale(hostRecord, nowUs),
+    };
   }
 }

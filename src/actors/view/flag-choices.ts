@@ -4,7 +4,7 @@
  */
 import type { MigrationStatus } from '../../api.ts';
 import type { Flag } from '../../ports/rollout.ts';
-import type { SeenMigration } from '../../protocols/rollout/rollout.ts';
+import type { MigrationObservation } from '../../protocols/rollout/rollout.ts';
 
 /**
  * How many migrations' flag choices are remembered, which is more than can be active at once. The
@@ -13,10 +13,10 @@ import type { SeenMigration } from '../../protocols/rollout/rollout.ts';
 const REMEMBERED_MAX = 2048;
 const GIB = 2 ** 30;
 
-export interface Moved {
+export interface MigrationObserved {
   readonly type: 'moved';
   readonly flag: Flag;
-  readonly move: SeenMigration;
+  readonly migration: MigrationObservation;
 }
 
 export class FlagChoices {
@@ -43,7 +43,12 @@ export class FlagChoices {
    * Returns the migration's result once for each feature flag that it used. Empty if the migration
    * is still running or was cancelled.
    */
-  evidenceIn({ migrationId: id, phase, receipt, totalBytes }: MigrationStatus): readonly Moved[] {
+  flagResultsOf({
+    migrationId: id,
+    phase,
+    receipt,
+    totalBytes,
+  }: MigrationStatus): readonly MigrationObserved[] {
     if (receipt === null && phase !== 'failed' && phase !== 'cancelled') return [];
     const chosen = this.#chosen.get(id) ?? [];
     this.#chosen.delete(id);
@@ -53,7 +58,7 @@ export class FlagChoices {
     return [...chosen].map(([flag, isOn]) => ({
       type: 'moved',
       flag,
-      move: { id, isOn, msPerGib },
+      migration: { id, isOn, msPerGib },
     }));
   }
 }

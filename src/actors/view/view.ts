@@ -16,18 +16,18 @@ import type { Preparations } from '../../ports/preparations.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
+import { cipherName } from '../../protocols/link/encryption.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
-import { sealingName } from '../../protocols/link/sealing.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import { askedId } from '../ids.ts';
+import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
 import { FlagChoices } from './flag-choices.ts';
 
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
-const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
+const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
@@ -117,7 +117,7 @@ export class NodeView {
   }
 
   /** Forgets the health of hosts that left the cluster. */
-  membersAre(hosts: readonly string[]): void {
+  setMembers(hosts: readonly string[]): void {
     for (const host of this.unhealthy.keys())
       if (!hosts.includes(host)) this.unhealthy.delete(host);
   }
@@ -135,17 +135,17 @@ export class NodeView {
   }
 
   openMigrations(): readonly MigrationStatus[] {
-    return [...this.migrations.values()].filter(({ phase }) => !ENDED.has(phase));
+    return [...this.migrations.values()].filter(({ phase }) => !FINAL_PHASES.has(phase));
   }
 
   /** Whether the migration waits for a cutover, even if its copy is not current yet. */
   isHeld(migrationId: string): boolean {
-    return this.migrations.get(askedId(migrationId))?.hold?.isCuttingOver === false;
+    return this.migrations.get(migrationIdOfAttempt(migrationId))?.hold?.isCuttingOver === false;
   }
 
   /** Whether the migration is held and has made its copy, so that it hardly needs its link. */
   isHolding(migrationId: string): boolean {
-    return this.migrations.get(askedId(migrationId))?.hold?.isHolding === true;
+    return this.migrations.get(migrationIdOfAttempt(migrationId))?.hold?.isHolding === true;
   }
 
   /** The stream of one migration's status; completes with the migration. */
@@ -183,7 +183,7 @@ export class NodeView {
   }
 }
 
-export function peerStatus(view: NodeView, id: string, asked: ModePolicy): PeerStatus {
+export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePolicy): PeerStatus {
   const modes = view.modes.get(id);
   const bulk = view.links.get(id);
   const counters = bulk?.counters();
@@ -193,10 +193,10 @@ export function peerStatus(view: NodeView, id: string, asked: ModePolicy): PeerS
     id,
     connected: counters !== undefined,
     streams: counters?.streams ?? 0,
-    mode: modes?.mode ?? (asked === 'auto' ? 'datacenter' : asked),
-    modePolicy: modes?.policy ?? asked,
+    mode: modes?.mode ?? (requestedPolicy === 'auto' ? 'datacenter' : requestedPolicy),
+    modePolicy: modes?.policy ?? requestedPolicy,
     modeChange: modes?.change ?? null,
-    encryption: counters === undefined ? null : sealingName(counters.keyBits),
+    encryption: counters === undefined ? null : cipherName(counters.keyBits),
     ...transportOf(counters),
     rdma: counters?.rdma ?? NO_RDMA_COUNTERS,
     congestionControl: inUse.size === 0 ? null : [...inUse].join(', '),

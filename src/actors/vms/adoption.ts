@@ -7,18 +7,18 @@ import { type StartVerdict, startVerdict } from '../../protocols/ownership/custo
 import {
   Adopt,
   type AdoptEffect,
-  type Adoptee,
+  type AdoptedVm,
   type AdoptInput,
-  guestState,
+  guestStateError,
+  mayStillRunError,
   type PreparationTime,
-  unrecorded,
 } from '../../protocols/vms/adoption.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
-import type { OffNotes } from '../node/custody/off-notes.ts';
+import type { OffRecords } from '../node/custody/off-records.ts';
 import type { NodeMessage } from '../node/messages.ts';
-import { mayRun } from '../node/migrations/admission.ts';
+import { mayAlreadyRunError } from '../node/migrations/admission.ts';
 import type { NodeView } from '../view/view.ts';
 
 /**
@@ -27,15 +27,15 @@ import type { NodeView } from '../view/view.ts';
  */
 const REGISTER_TIMEOUT_MS = 10_000;
 
-export interface AdoptionParts {
+export interface AdoptionDependencies {
   readonly host: string;
   readonly ownership: Ownership;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
-  readonly offNotes: OffNotes;
+  readonly offRecords: OffRecords;
 }
 
-export interface Candidate extends Adoptee {
+export interface Candidate extends AdoptedVm {
   /** Finds or starts the guest. */
   readonly open: (done: Completion<Guest>) => void;
   /** Called every few seconds while the embedder prepares for the VM. */
@@ -51,12 +51,12 @@ interface Run {
 }
 
 export class Adoption {
-  readonly #parts: AdoptionParts;
+  readonly #dependencies: AdoptionDependencies;
   /** Names with an adoption in progress. A second adoption could undo the first adoption's registration. */
   readonly #names = new Set<string>();
 
-  constructor(parts: AdoptionParts) {
-    this.#parts = parts;
+  constructor(dependencies: AdoptionDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** The VMs that may get a process here at any moment. */
@@ -67,13 +67,13 @@ export class Adoption {
   /** Completes with the guest's name once it is managed here. */
   adopt(candidate: Candidate, done: Completion<string>): void {
     const { name } = candidate;
-    const { host, view } = this.#parts;
+    const { host, view } = this.#dependencies;
     const pid = view.silent.get(name);
     // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
     // prevent a second copy, because the log already names this host as the owner.
-    if (pid !== undefined) return done(failed(mayRun(name, host, pid)));
+    if (pid !== undefined) return done(failed(mayAlreadyRunError(name, host, pid)));
     if (this.#names.has(name) || view.guests.has(name)) {
-      return done(failed(guestState(`"${name}" is already managed here`)));
+      return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
     this.#names.add(name);
     const core = new Adopt(candidate, host, (entry) => this.#verdictOnRegistered(entry));
@@ -82,7 +82,7 @@ export class Adoption {
   }
 
   #preparationTime(vm: string): PreparationTime | undefined {
-    const { host, ownership, view } = this.#parts;
+    const { host, ownership, view } = this.#dependencies;
     if (!view.preparations.isNeeded()) return undefined;
     if (ownership.hasCaughtUp?.() === false) return 'registered';
     return (ownership.get(vm)?.owner ?? host) === host ? 'first' : 'registered';
@@ -94,16 +94,16 @@ export class Adoption {
    * confirm that.
    */
   giveUp(vm: string, isConfirmedOff: boolean, done: Completion<unknown>): void {
-    const { host, ownership, view } = this.#parts;
+    const { host, ownership, view } = this.#dependencies;
     const logged = ownership.get(vm);
     const mayBeHere = this.#names.has(vm) || view.guests.has(vm) || view.silent.has(vm);
     if (logged === null) return done(succeeded(null));
     const verdict = this.#verdict(logged);
     if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
-      return done(failed(guestState(`"${vm}" may already be running on "${host}"`)));
+      return done(failed(guestStateError(`"${vm}" may already be running on "${host}"`)));
     }
     if (verdict === 'mayRun' && !isConfirmedOff && logged.owner === host) {
-      return done(failed(unrecorded(vm, host)));
+      return done(failed(mayStillRunError(vm, host)));
     }
     // Keep a VM of this name from starting until the log answers, because the pending `unregister`
     // would remove the new VM's log entry.
@@ -116,12 +116,14 @@ export class Adoption {
 
   /** Whether a migration of the VM from or to this host is under way. */
   isMigrating(vm: string): boolean {
-    return this.#parts.view.openMigrations().some(({ guest }) => guest === vm);
+    return this.#dependencies.view.openMigrations().some(({ guest }) => guest === vm);
   }
 
   #open({ name, open, isDomain }: Candidate, done: Completion<Guest>): void {
     if (!isDomain) return open(done);
-    this.#parts.offNotes.drop(name, (dropped) => (dropped.ok ? open(done) : done(dropped)));
+    this.#dependencies.offRecords.drop(name, (dropped) =>
+      dropped.ok ? open(done) : done(dropped),
+    );
   }
 
   #step(run: Run, input: AdoptInput): void {
@@ -129,7 +131,7 @@ export class Adoption {
   }
 
   #perform(run: Run, effect: AdoptEffect): void {
-    const { ownership, offNotes, view } = this.#parts;
+    const { ownership, offRecords, view } = this.#dependencies;
     const { name, onWait } = run.candidate;
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
@@ -157,7 +159,7 @@ export class Adoption {
       case 'detach':
         return guestOf(run).detach();
       case 'dropOffNote':
-        return offNotes.drop(name);
+        return offRecords.drop(name);
       case 'unregister':
         return this.#unregister(name, effect.epoch);
       case 'finish':
@@ -170,14 +172,14 @@ export class Adoption {
   #verdictOnRegistered(entry: VmOwnership): StartVerdict {
     if (this.#isArriving(entry.vm)) return 'migrating';
     // An `unregister` for an earlier process may have been applied right after this registration.
-    const isCurrent = this.#parts.ownership.get(entry.vm)?.epoch === entry.epoch;
+    const isCurrent = this.#dependencies.ownership.get(entry.vm)?.epoch === entry.epoch;
     return isCurrent ? this.#verdict(entry) : 'renew';
   }
 
   #verdict(entry: VmOwnership): StartVerdict {
-    const { offNotes, ownership, view } = this.#parts;
+    const { offRecords, ownership, view } = this.#dependencies;
     if (view.endedInMigration.has(entry.vm)) return 'migrating';
-    return startVerdict(entry, offNotes.get(entry.vm), ownership.history(entry.vm));
+    return startVerdict(entry, offRecords.get(entry.vm), ownership.history(entry.vm));
   }
 
   /**
@@ -185,17 +187,17 @@ export class Adoption {
    * destination as owner before the destination starts managing the VM.
    */
   #isArriving(vm: string): boolean {
-    const open = this.#parts.view.openMigrations();
+    const open = this.#dependencies.view.openMigrations();
     return open.some(({ guest, side }) => guest === vm && side === 'destination');
   }
 
   #manage(guest: Guest, epoch: number, done: Completion<string>): void {
-    if (this.#parts.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
+    if (this.#dependencies.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
     done(
       failed(
         new DwcpError(
           'ERR_DWCP_CLOSED',
-          `the agent of ${this.#parts.host} is stopping or overloaded, and cannot take control of the VM "${guest.reference.name}"`,
+          `the agent of ${this.#dependencies.host} is stopping or overloaded, and cannot take control of the VM "${guest.reference.name}"`,
           { hint: 'Try again once the agent responds: dwcp status' },
         ),
       ),
@@ -207,8 +209,8 @@ export class Adoption {
    * because the name of a VM that never ran must not stay taken.
    */
   #unregister(vm: string, epoch: number): void {
-    const { host, ownership, offNotes } = this.#parts;
-    offNotes.ended(vm, epoch);
+    const { host, ownership, offRecords } = this.#dependencies;
+    offRecords.ended(vm, epoch);
     ownership.propose({ type: 'unregister', vm, host, epoch }, null, () => {});
   }
 }

@@ -7,7 +7,7 @@ import type { StoredSpec, VmPorts, VmSpec } from '../../ports/vms.ts';
 import {
   type CurrentDisks,
   currentDisks,
-  type FollowedDisk,
+  type TrackedDisk,
 } from '../../protocols/ownership/history/current-disks.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { refusalOfUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
@@ -31,9 +31,9 @@ type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
 /**
  * Builds the definition to store in the log when an operator submits the spec `said` on this host.
  */
-export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Definition {
-  if (said.kind === 'memory') return { spec: said, images: null };
-  const { disksAreCurrent: areCurrent = false, ...spec } = said;
+export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts): Definition {
+  if (submittedSpec.kind === 'memory') return { spec: submittedSpec, images: null };
+  const { disksAreCurrent: areCurrent = false, ...spec } = submittedSpec;
   refusePassthroughTpm(vm, spec.args);
   if (!areCurrent) refuseOtherCopy(vm, spec, facts);
   const host = facts.self;
@@ -47,10 +47,10 @@ export function definitionOf(vm: string, said: VmSpec, facts: DiskFacts): Defini
  * image. Under PBFT, other voters repeat a definition without having its files.
  */
 function refuseOtherCopy(vm: string, { localDisks }: QemuSpec, { self, machine }: DiskFacts): void {
-  if (machine.get(vm) !== null || machine.charter.era.engine === 'pbft') return;
+  if (machine.get(vm) !== null || machine.eraVoting.era.engine === 'pbft') return;
   for (const { file, host, movedAt } of machine.histories.get(vm)?.images ?? []) {
     if (!localDisks.includes(file) || host === null || host === self || movedAt > 0) continue;
-    throw notCurrent(
+    throw disksNotCurrentError(
       vm,
       `"${vm}" last wrote to ${file} on "${host}", not on "${self}"`,
       `Define the VM on "${host}".`,
@@ -108,13 +108,13 @@ export function currentSpec(
   if (spec.kind === 'memory') return spec;
   const disks = disksOf(vm, definition, facts);
   if (disks.type === 'unreported') {
-    throw notCurrent(
+    throw disksNotCurrentError(
       vm,
       `the current disks of "${vm}" are on "${disks.host}", but their file names were never reported to the cluster`,
     );
   }
   if (disks.type === 'unmatched') {
-    throw notCurrent(
+    throw disksNotCurrentError(
       vm,
       `"${vm}" last wrote to ${disks.image.file}, so ${disks.declaredFile} may be out of date`,
     );
@@ -129,9 +129,9 @@ export function currentSpec(
     !spec.args.some((arg) => arg.includes(file));
   if (!spec.localDisks.every((file) => isPlaced(file) || isUnused(file)))
     checkImages(vm, definition, host, lastEpoch(vm, host, facts));
-  for (const disk of followed) checkFollowed(vm, disk, spec, host, facts.machine);
+  for (const disk of followed) checkTrackedDisk(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);
-  for (const disk of followed) checkReplaced(vm, disk, current, definition);
+  for (const disk of followed) checkImageReplaced(vm, disk, current, definition);
   return acceptSpec(current);
 }
 
@@ -150,7 +150,7 @@ export function maybeCoveredImages(
 }
 
 export function unloggedSnapshot(vm: string, disk: string, overlay: string): DwcpError {
-  return notCurrent(
+  return disksNotCurrentError(
     vm,
     `${overlay} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`,
   );
@@ -178,9 +178,9 @@ function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts
   return currentDisks({ ...files, revision, areCurrent }, machine.histories.get(vm));
 }
 
-function checkFollowed(
+function checkTrackedDisk(
   vm: string,
-  { declaredFile, image }: FollowedDisk,
+  { declaredFile, image }: TrackedDisk,
   { sharedDisks }: QemuSpec,
   host: string,
   machine: OwnershipMachine,
@@ -188,17 +188,20 @@ function checkFollowed(
   const place = image.host === null ? image.file : `${image.file} on "${image.host}"`;
   const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${place}`;
   if (image.host !== null && image.host !== host) {
-    throw notCurrent(vm, `${what}, not on "${host}"`, `Start the VM on "${image.host}".`);
+    throw disksNotCurrentError(vm, `${what}, not on "${host}"`, `Start the VM on "${image.host}".`);
   }
   if (image.file === declaredFile) return;
   if (image.format === '' || !image.file.startsWith('/')) {
-    throw notCurrent(vm, `${what}, which cannot be opened from its name alone`);
+    throw disksNotCurrentError(vm, `${what}, which cannot be opened from its name alone`);
   }
   // The name of the current image was reported by the VM's owner, and under PBFT that host may be
   // malicious. So accept only a file on that host itself, or a shared file in the VM's definition.
   const isDeclared = sharedDisks.includes(image.file);
-  if (machine.charter.era.engine === 'pbft' && image.host === null && !isDeclared) {
-    throw notCurrent(vm, `${what}, according to only one host, which is not enough under pbft`);
+  if (machine.eraVoting.era.engine === 'pbft' && image.host === null && !isDeclared) {
+    throw disksNotCurrentError(
+      vm,
+      `${what}, according to only one host, which is not enough under pbft`,
+    );
   }
 }
 
@@ -206,9 +209,9 @@ function checkFollowed(
  * Throws if an outdated image could not be replaced in the QEMU arguments. They may name a disk in
  * a form that is not parsed here, such as a `json:` name or a server address.
  */
-function checkReplaced(
+function checkImageReplaced(
   vm: string,
-  { declaredFile, image }: FollowedDisk,
+  { declaredFile, image }: TrackedDisk,
   { args }: QemuSpec,
   { disks }: Definition,
 ): void {
@@ -218,10 +221,13 @@ function checkReplaced(
   const isMissed = hasMovedSince && !topFiles.includes(image.file);
   if (!isMissed && !topFiles.includes(declaredFile)) return;
   const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
-  throw notCurrent(vm, `${what}, but dwcp cannot substitute that file in the VM's QEMU arguments`);
+  throw disksNotCurrentError(
+    vm,
+    `${what}, but dwcp cannot substitute that file in the VM's QEMU arguments`,
+  );
 }
 
-function withCurrentImage(spec: QemuSpec, { declaredFile, image }: FollowedDisk): QemuSpec {
+function withCurrentImage(spec: QemuSpec, { declaredFile, image }: TrackedDisk): QemuSpec {
   const declared = (files: readonly string[], isHere: boolean): readonly string[] => [
     ...files.filter((file) => file !== image.file),
     ...(isHere ? [image.file] : []),
@@ -248,7 +254,7 @@ function lastEpoch(vm: string, host: string, { self, machine, lastImageEpoch }: 
   return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
 }
 
-function notCurrent(vm: string, what: string, firstRemedy?: string): DwcpError {
+function disksNotCurrentError(vm: string, what: string, firstRemedy?: string): DwcpError {
   const define = `dwcp vm define ${shellQuote(vm)} --disks-are-current`;
   const remedy = `Started this way, the VM could boot from outdated disk files. To name the right files yourself, or to accept losing the newer writes, define the VM again: ${define} ...`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {

@@ -3,9 +3,10 @@ import type { VmPorts } from '../../ports/vms.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
-import type { FencingParts } from './fencing.ts';
+import type { FencingDependencies } from './fencing.ts';
 
-export interface MonitorParts extends Pick<FencingParts, 'known' | 'settings' | 'warn'> {
+export interface MonitorDependencies
+  extends Pick<FencingDependencies, 'knowledge' | 'settings' | 'warn'> {
   readonly monitor: NonNullable<VmPorts['monitorFence']>;
   readonly view: NodeView;
 }
@@ -16,11 +17,13 @@ type Message =
 
 type Context = ActorContext<Message>;
 
-export function fenceMonitorActor(parts: MonitorParts): SpawnOptions<FenceMonitor, Message> {
+export function fenceMonitorActor(
+  dependencies: MonitorDependencies,
+): SpawnOptions<FenceMonitor, Message> {
   return {
     name: 'fence-monitor',
     mailboxLimit: 1,
-    initialState: (context) => new FenceMonitor(parts, context),
+    initialState: (context) => new FenceMonitor(dependencies, context),
     behavior: (actor, message, context) => {
       actor.receive(message, context);
       return actor;
@@ -31,19 +34,19 @@ export function fenceMonitorActor(parts: MonitorParts): SpawnOptions<FenceMonito
 
 class FenceMonitor {
   killTest: () => void = () => {};
-  readonly #parts: MonitorParts;
+  readonly #dependencies: MonitorDependencies;
   #untested: string[] = [];
 
-  constructor(parts: MonitorParts, context: Context) {
-    this.#parts = parts;
+  constructor(dependencies: MonitorDependencies, context: Context) {
+    this.#dependencies = dependencies;
     context.setTimer('next', context.nowUs(), { type: 'round' });
   }
 
   receive(message: Message, context: Context): void {
-    const { known, settings, monitor } = this.#parts;
+    const { knowledge, settings, monitor } = this.#dependencies;
     if (message.type === 'late') return context.effect(this.killTest);
-    if (message.type === 'tested') this.#tested(message.host, message.outcome, context);
-    else this.#untested = Object.keys(settings.hosts).filter((host) => host !== known.self);
+    if (message.type === 'tested') this.#onTestResult(message.host, message.outcome, context);
+    else this.#untested = Object.keys(settings.hosts).filter((host) => host !== knowledge.self);
     const host = this.#untested.shift();
     const after = (ms: number): number => context.nowUs() + ms * 1000;
     if (host === undefined)
@@ -55,10 +58,10 @@ class FenceMonitor {
     });
   }
 
-  #tested(host: string, outcome: Outcome<void>, context: Context): void {
-    const { known, view, warn } = this.#parts;
+  #onTestResult(host: string, outcome: Outcome<void>, context: Context): void {
+    const { knowledge, view, warn } = this.#dependencies;
     if (outcome.ok) return void view.fenceWarnings.delete(host);
-    const warning = `${known.self} may be unable to fence ${host}; check fencing.hosts.${host}: ${outcome.error.message}`;
+    const warning = `${knowledge.self} may be unable to fence ${host}; check fencing.hosts.${host}: ${outcome.error.message}`;
     if (!view.fenceWarnings.has(host)) context.effect(() => warn({ host }, warning));
     view.fenceWarnings.set(host, warning);
   }

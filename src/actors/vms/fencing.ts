@@ -6,14 +6,14 @@
 import type { VmRules } from '../../ports/placement.ts';
 import type { Fencing, VmPorts } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
-import { Fence, type FenceInput, hasFencing } from '../../protocols/vms/fence.ts';
+import { HostFencer, type HostFencerInput, hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { nextBeatUs } from '../../util/beat.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
-export interface FencingParts extends Pick<VmPorts, 'fence'> {
-  readonly known: HostKnowledge;
+export interface FencingDependencies extends Pick<VmPorts, 'fence'> {
+  readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
@@ -23,22 +23,22 @@ export interface FencingParts extends Pick<VmPorts, 'fence'> {
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-type Asker = Completion<FenceProof>;
+type FenceCompletion = Completion<FenceProof>;
 
-export type FencingNews =
+export type FencingMessage =
   /**
    * Asks for proof that the owner of `vm` is powered off; `asker` receives the result. If the actor
    * refuses this message, the sender must call `asker` itself.
    */
-  | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
+  | { readonly type: 'prove'; readonly vm: string; readonly asker: FenceCompletion }
   | { readonly type: 'look' | 'watchCommands' }
   | { readonly type: 'commandLate'; readonly run: number }
   | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
   | Extract<QueueInput, { readonly type: 'tried' | 'slow' }>;
 
-type Context = ActorContext<FencingNews>;
+type Context = ActorContext<FencingMessage>;
 
-const LOOK_EVERY_US = 1_000_000;
+const POLL_INTERVAL_US = 1_000_000;
 /**
  * The check interval while a fencing command runs, so that it is killed quickly if its host comes
  * back.
@@ -46,13 +46,15 @@ const LOOK_EVERY_US = 1_000_000;
 const WATCH_EVERY_US = 50_000;
 const MAILBOX_LIMIT = 4_096;
 
-export function fencingActor(parts: FencingParts): SpawnOptions<FencingActor, FencingNews> {
+export function fencingActor(
+  dependencies: FencingDependencies,
+): SpawnOptions<FencingActor, FencingMessage> {
   return {
     name: 'fencing',
     mailboxLimit: MAILBOX_LIMIT,
-    initialState: (context) => new FencingActor(parts, context),
-    behavior: (actor, news, context) => {
-      actor.receive(news, context);
+    initialState: (context) => new FencingActor(dependencies, context),
+    behavior: (actor, message, context) => {
+      actor.receive(message, context);
       return actor;
     },
     onStop: (actor) => actor.killCommands(),
@@ -60,40 +62,40 @@ export function fencingActor(parts: FencingParts): SpawnOptions<FencingActor, Fe
 }
 
 class FencingActor {
-  readonly #parts: FencingParts;
-  readonly #fence: Fence<Asker>;
+  readonly #dependencies: FencingDependencies;
+  readonly #fencer: HostFencer<FenceCompletion>;
   readonly #queue: FailoverQueue;
   /** The kill function of each running command, by run number. */
   readonly #kills = new Map<number, () => void>();
 
-  constructor(parts: FencingParts, context: Context) {
-    this.#parts = parts;
-    this.#fence = new Fence(parts.known, parts.settings);
-    this.#queue = new FailoverQueue(parts.known, parts.priorityOf);
-    if (hasFencing(parts.settings)) lookLater(context);
+  constructor(dependencies: FencingDependencies, context: Context) {
+    this.#dependencies = dependencies;
+    this.#fencer = new HostFencer(dependencies.knowledge, dependencies.settings);
+    this.#queue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
+    if (hasFencing(dependencies.settings)) schedulePoll(context);
   }
 
-  receive(news: FencingNews, context: Context): void {
+  receive(message: FencingMessage, context: Context): void {
     const nowUs = context.nowUs();
-    switch (news.type) {
+    switch (message.type) {
       case 'prove':
-        return this.#stepFence({ ...news, nowUs }, context);
+        return this.#stepFencer({ ...message, nowUs }, context);
       case 'look':
-        lookLater(context);
-        this.#stepFence({ type: 'look', nowUs }, context);
-        return this.#stepQueue({ type: 'due', hosts: this.#fence.due }, context);
+        schedulePoll(context);
+        this.#stepFencer({ type: 'look', nowUs }, context);
+        return this.#stepQueue({ type: 'due', hosts: this.#fencer.hostsDueForFencing }, context);
       case 'watchCommands':
         if (this.#kills.size > 0) watchLater(context);
-        return this.#stepFence({ type: 'look', nowUs }, context);
+        return this.#stepFencer({ type: 'look', nowUs }, context);
       case 'commandLate':
-        return this.#kill(news.run, context);
+        return this.#kill(message.run, context);
       case 'commandEnded':
-        this.#kills.delete(news.run);
-        context.cancelTimer(`command ${news.run}`);
-        return this.#stepFence({ ...news, nowUs }, context);
+        this.#kills.delete(message.run);
+        context.cancelTimer(`command ${message.run}`);
+        return this.#stepFencer({ ...message, nowUs }, context);
       case 'slow':
       case 'tried':
-        return this.#stepQueue(news, context);
+        return this.#stepQueue(message, context);
     }
   }
 
@@ -105,8 +107,8 @@ class FencingActor {
     for (const kill of this.#kills.values()) kill();
   }
 
-  #stepFence(input: FenceInput<Asker>, context: Context): void {
-    for (const effect of this.#fence.step(input)) {
+  #stepFencer(input: HostFencerInput<FenceCompletion>, context: Context): void {
+    for (const effect of this.#fencer.step(input)) {
       if (effect.type === 'answer') context.effect(() => effect.asker(effect.outcome));
       else if (effect.type === 'killCommand') this.#kill(effect.run, context);
       else this.#runCommand(effect.run, effect.host, context);
@@ -114,7 +116,7 @@ class FencingActor {
   }
 
   #runCommand(run: number, host: string, context: Context): void {
-    const { settings, fence, warn } = this.#parts;
+    const { settings, fence, warn } = this.#dependencies;
     const lateUs = context.nowUs() + settings.timeoutMs * 1000;
     context.setTimer(`command ${run}`, lateUs, { type: 'commandLate', run });
     watchLater(context);
@@ -130,7 +132,7 @@ class FencingActor {
   }
 
   #stepQueue(input: QueueInput, context: Context): void {
-    const { failOver, pokeLog, warn, showObstacle } = this.#parts;
+    const { failOver, pokeLog, warn, showObstacle } = this.#dependencies;
     for (const effect of this.#queue.step(input)) {
       if (effect.type === 'pokeLog') context.effect(pokeLog);
       else if (effect.type === 'warn') {
@@ -140,8 +142,12 @@ class FencingActor {
         context.effect(() => showObstacle(vm, effect.obstacle));
       } else {
         const { vm } = effect;
-        const tried = context.completion<void>((outcome) => ({ type: 'tried', vm, outcome }));
-        context.effect(() => failOver(vm, tried));
+        const onAttemptDone = context.completion<void>((outcome) => ({
+          type: 'tried',
+          vm,
+          outcome,
+        }));
+        context.effect(() => failOver(vm, onAttemptDone));
       }
     }
   }
@@ -151,6 +157,6 @@ function watchLater(context: Context): void {
   context.setTimer('watch', context.nowUs() + WATCH_EVERY_US, { type: 'watchCommands' });
 }
 
-function lookLater(context: Context): void {
-  context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_EVERY_US), { type: 'look' });
+function schedulePoll(context: Context): void {
+  context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
 }

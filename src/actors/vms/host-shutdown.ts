@@ -10,15 +10,15 @@ import {
   type ShutdownInput,
 } from '../../protocols/vms/host-shutdown.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
-import { tell } from '../calls.ts';
+import { tellOrFail } from '../calls.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeView } from '../view/view.ts';
 import type { Adoption } from './adoption.ts';
-import type { FencingParts } from './fencing.ts';
+import type { FencingDependencies } from './fencing.ts';
 
-export interface ShutdownParts extends Pick<FencingParts, 'warn'> {
+export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly self: string;
   readonly settings: ShutdownSettings;
   readonly view: NodeView;
@@ -30,69 +30,71 @@ export interface ShutdownParts extends Pick<FencingParts, 'warn'> {
   readonly placement: SpawnedPlacement;
 }
 
-export type ShutdownNews =
+export type ShutdownMessage =
   | ({ readonly type: 'prepare'; readonly done: Completion<ShutdownProgress> } & ShutdownOptions)
   | { readonly type: 'look' | 'flush' | 'settled' }
   | { readonly type: 'planned'; readonly outcome: Outcome<Plan> };
 
-type Context = ActorContext<ShutdownNews>;
+type Context = ActorContext<ShutdownMessage>;
 
-const LOOK_EVERY_US = 250_000;
+const POLL_INTERVAL_US = 250_000;
 const QUORUM_WITHIN_MS = 3_000;
 const OPERATOR = 'shutdown';
 /** For actions that the core repeats until they show an effect. */
 const IGNORE = (): void => {};
 
-export function shutdownActor(parts: ShutdownParts): SpawnOptions<ShutdownActor, ShutdownNews> {
+export function shutdownActor(
+  dependencies: ShutdownDependencies,
+): SpawnOptions<ShutdownActor, ShutdownMessage> {
   return {
     name: 'shutdown',
     mailboxLimit: 64,
-    initialState: () => new ShutdownActor(parts),
-    behavior: (actor, news, context) => {
-      actor.receive(news, context);
+    initialState: () => new ShutdownActor(dependencies),
+    behavior: (actor, message, context) => {
+      actor.receive(message, context);
       return actor;
     },
   };
 }
 
 class ShutdownActor {
-  readonly #parts: ShutdownParts;
+  readonly #dependencies: ShutdownDependencies;
   #core: HostShutdown | null = null;
   #isPowerOff = false;
   #evacuation: Pick<Plan, 'id'> | 'planning' | null = null;
 
-  constructor(parts: ShutdownParts) {
-    this.#parts = parts;
+  constructor(dependencies: ShutdownDependencies) {
+    this.#dependencies = dependencies;
   }
 
-  receive(news: ShutdownNews, context: Context): void {
-    this.#core ??= new HostShutdown(this.#parts.settings, context.nowUs());
+  receive(message: ShutdownMessage, context: Context): void {
+    this.#core ??= new HostShutdown(this.#dependencies.settings, context.nowUs());
     const core = this.#core;
-    if (news.type === 'planned') return this.#planned(news.outcome, context);
-    if (news.type === 'flush') {
+    if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
+    if (message.type === 'flush') {
       const settled = context.completion<unknown>(() => ({ type: 'settled' }));
       return context.effect(() => this.#catchUp(settled));
     }
-    if (news.type === 'prepare') this.#isPowerOff = news.isPowerOff === true;
-    const effects = core.step(news.type === 'settled' ? 'settled' : this.#look(context));
+    if (message.type === 'prepare') this.#isPowerOff = message.isPowerOff === true;
+    const effects = core.step(message.type === 'settled' ? 'settled' : this.#poll(context));
     const { progress } = core;
     const last = this.#isPowerOff ? 'poweringOff' : 'rebooting';
-    context.effect(() => this.#parts.view.announce(progress.isOver ? last : 'stoppingVms'));
+    context.effect(() => this.#dependencies.view.announce(progress.isOver ? last : 'stoppingVms'));
     for (const effect of effects) this.#perform(effect, context);
-    if (news.type === 'prepare') context.effect(() => news.done(succeeded(progress)));
+    if (message.type === 'prepare') context.effect(() => message.done(succeeded(progress)));
   }
 
-  #look(context: Context): ShutdownInput {
-    const { view, adoption } = this.#parts;
+  #poll(context: Context): ShutdownInput {
+    const { view, adoption } = this.#dependencies;
     const nowUs = context.nowUs();
-    context.setTimer('look', nowUs + LOOK_EVERY_US, { type: 'look' });
+    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'look' });
     const managed = [...view.guests.values()].map(
       ({ name, state }): LocalVm => ({
         name,
         state: state === 'running' || state === 'paused' ? state : 'other',
       }),
     );
-    const unseen = this.#parts.unseenDomains();
+    const unseen = this.#dependencies.unseenDomains();
     const others = [...view.silent.keys(), ...adoption.opening, ...unseen].map(
       (name): LocalVm => ({ name, state: 'other' }),
     );
@@ -105,13 +107,13 @@ class ShutdownActor {
   #plannedVms(): ShutdownInput['planned'] {
     const evacuation = this.#evacuation;
     if (evacuation === 'planning') return evacuation;
-    const plan = this.#parts.placement.plans.list().find(({ id }) => id === evacuation?.id);
+    const plan = this.#dependencies.placement.plans.list().find(({ id }) => id === evacuation?.id);
     const open = plan?.moves.filter(({ state }) => state === 'waiting' || state === 'moving');
     return open?.map(({ vm }) => vm) ?? [];
   }
 
   #perform(effect: ShutdownEffect, context: Context): void {
-    const { self, node, warn } = this.#parts;
+    const { self, node, warn } = this.#dependencies;
     switch (effect.type) {
       case 'evacuate':
         return this.#evacuate(context);
@@ -119,13 +121,13 @@ class ShutdownActor {
         return this.#endEvacuation(context);
       case 'cancel':
         return context.effect(() =>
-          node.tell({ ...effect, reason: cancelled(self), done: IGNORE }),
+          node.tell({ ...effect, reason: cancelledByShutdownError(self), done: IGNORE }),
         );
       case 'log':
         return context.effect(() => warn({ vm: effect.vm }, effect.message));
       case 'settle':
         // The last VM is unregistered only once its record has left the disk.
-        return context.setTimer('flush', context.nowUs() + LOOK_EVERY_US, { type: 'flush' });
+        return context.setTimer('flush', context.nowUs() + POLL_INTERVAL_US, { type: 'flush' });
       case 'resume':
         return context.effect(() => this.#resume(effect.vm));
       case 'pressButton':
@@ -137,28 +139,34 @@ class ShutdownActor {
   }
 
   #resume(vm: string): void {
-    this.#catchUp(({ ok }) => ok && this.#parts.node.tell({ type: 'resumeGuest', guestName: vm }));
+    this.#catchUp(
+      ({ ok }) => ok && this.#dependencies.node.tell({ type: 'resumeGuest', guestName: vm }),
+    );
   }
 
   #catchUp(done: Completion<unknown>): void {
-    const { self, ownership } = this.#parts;
+    const { self, ownership } = this.#dependencies;
     ownership.propose({ type: 'barrier', host: self }, QUORUM_WITHIN_MS, done);
   }
 
   #evacuate(context: Context): void {
-    const { self, placement } = this.#parts;
+    const { self, placement } = this.#dependencies;
     this.#evacuation = 'planning';
     const goal = { type: 'evacuate', subject: self, usesReserve: true } as const;
     const done = context.completion<Plan>((outcome) => ({ type: 'planned', outcome }));
     const run: Completion<Plan> = (plan) => {
       if (!plan.ok) return done(plan);
-      tell(placement.actor, { type: 'run', planId: plan.value.id, operator: OPERATOR, done }, done);
+      tellOrFail(
+        placement.actor,
+        { type: 'run', planId: plan.value.id, operator: OPERATOR, done },
+        done,
+      );
     };
-    context.effect(() => tell(placement.actor, { type: 'propose', goal, done: run }, done));
+    context.effect(() => tellOrFail(placement.actor, { type: 'propose', goal, done: run }, done));
   }
 
-  #planned(outcome: Outcome<Plan>, context: Context): void {
-    const { warn } = this.#parts;
+  #onPlanned(outcome: Outcome<Plan>, context: Context): void {
+    const { warn } = this.#dependencies;
     const isLate = this.#evacuation === null;
     this.#evacuation = outcome.ok ? outcome.value : null;
     if (isLate) return this.#endEvacuation(context);
@@ -170,12 +178,12 @@ class ShutdownActor {
 
   /** A plan that is left running would continue after the reboot. */
   #endEvacuation(context: Context): void {
-    const { placement, warn } = this.#parts;
+    const { placement, warn } = this.#dependencies;
     const evacuation = this.#evacuation;
     this.#evacuation = null;
     if (evacuation === null || evacuation === 'planning') return;
     const done: Completion<Plan> = (plan) => {
-      for (const [vm, why] of plan.ok ? leftBehind(plan.value) : []) {
+      for (const [vm, why] of plan.ok ? vmsNotEvacuated(plan.value) : []) {
         warn({ vm }, `"${vm}" shuts down, because it did not migrate: ${why}`);
       }
     };
@@ -183,15 +191,18 @@ class ShutdownActor {
   }
 }
 
-function leftBehind({ stays, moves }: Plan): readonly (readonly [vm: string, why: string])[] {
-  const unmoved = moves.filter(({ state }) => state !== 'moved');
+function vmsNotEvacuated({
+  stays,
+  moves: migrations,
+}: Plan): readonly (readonly [vm: string, why: string])[] {
+  const unmoved = migrations.filter(({ state }) => state !== 'moved');
   return [
     ...stays.map(({ vm, refusals }) => [vm, refusals[0]?.reason ?? 'no host answers'] as const),
     ...unmoved.map(({ vm, problem }) => [vm, problem?.message ?? 'it took too long'] as const),
   ];
 }
 
-function cancelled(host: string): DwcpError {
+function cancelledByShutdownError(host: string): DwcpError {
   const what = `the migration was cancelled, because "${host}" is shutting down`;
   return new DwcpError('ERR_DWCP_CANCELLED', what, { hint: 'Repeat it once that host is back.' });
 }

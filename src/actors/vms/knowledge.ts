@@ -7,11 +7,11 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { VmPorts } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/recovery/record.ts';
 import { type DomainKnowledge, homeOf } from '../../protocols/vms/domains/knowledge.ts';
-import { undefinedVm } from '../../protocols/vms/errors.ts';
+import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { guestError } from '../../util/promised.ts';
-import type { Shelf, ShelfParts } from '../consensus/shelf.ts';
+import { toDwcpError } from '../../util/promised.ts';
+import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
 import { definedDisks } from '../definitions/defined-disks.ts';
 import { type Definition, factsOf } from '../definitions/definition.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
@@ -20,7 +20,7 @@ import type { HostVolumes } from '../volumes/volumes.ts';
 import type { Adoption } from './adoption.ts';
 import { bootSpec, type DiskFacts, diskHost } from './boot-spec.ts';
 
-export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
+export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 'applied'> {
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly adoption: Adoption;
@@ -29,7 +29,7 @@ export interface KnowledgeParts extends Pick<ShelfParts, 'self' | 'applied'> {
   readonly ends: EndReports | null;
 }
 
-export function diskFacts({ self, applied, ports, volumes }: KnowledgeParts): DiskFacts {
+export function diskFacts({ self, applied, ports, volumes }: KnowledgeDependencies): DiskFacts {
   return {
     self,
     machine: applied.machine,
@@ -39,21 +39,21 @@ export function diskFacts({ self, applied, ports, volumes }: KnowledgeParts): Di
 }
 
 export function hostKnowledge(
-  parts: KnowledgeParts,
+  dependencies: KnowledgeDependencies,
   definitions: Shelf<Definition>,
   domains: DomainKnowledge,
 ): HostKnowledge {
-  const { self, applied, ownership, view } = parts;
+  const { self, applied, ownership, view } = dependencies;
   const isDead = (host: string): boolean =>
     host !== self && view.unhealthy.get(host) === 'dead' && !view.links.has(host);
   const read = <T>(vm: string, from: (definition: Definition) => T): Outcome<T> => {
     const definition = definitions.get(vm);
-    if (definition === null) return failed(undefinedVm(vm));
+    if (definition === null) return failed(undefinedVmError(vm));
     // A definition comes from another host, so an invalid one must not crash this actor.
     try {
       return succeeded(from(definition));
     } catch (error) {
-      return failed(guestError(error));
+      return failed(toDwcpError(error));
     }
   };
   return {
@@ -76,11 +76,11 @@ export function hostKnowledge(
     recordOf: (host) => view.recordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
     canFailOver: (vm) => view.canFailOver(vm),
-    bootId: parts.ports.bootId ?? null,
-    pendingEnds: () => parts.ends?.pending ?? new Map(),
-    isOpening: (vm) => parts.adoption.opening.has(vm),
+    bootId: dependencies.ports.bootId ?? null,
+    pendingEnds: () => dependencies.ends?.pending ?? new Map(),
+    isOpening: (vm) => dependencies.adoption.opening.has(vm),
     needsPreparation: () => view.preparations.isNeeded(),
-    isMigrating: (vm) => parts.adoption.isMigrating(vm),
+    isMigrating: (vm) => dependencies.adoption.isMigrating(vm),
     hasProcess: (vm) => view.guests.has(vm) || view.silent.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,
@@ -88,12 +88,12 @@ export function hostKnowledge(
     needsOf: (vm) =>
       read(vm, (definition) => ({
         facts: factsOf(vm, definition.spec),
-        diskHost: diskHost(vm, definition, diskFacts(parts)),
+        diskHost: diskHost(vm, definition, diskFacts(dependencies)),
         ...(definition.spec.kind === 'libvirt' && {
           home: homeOf(definition.spec, ownership.history(vm)),
         }),
       })),
-    bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(parts))),
+    bootSpec: (vm, host) => read(vm, (each) => bootSpec(vm, each, host, diskFacts(dependencies))),
     bootVersion: (vm) =>
       `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
   };

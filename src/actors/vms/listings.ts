@@ -11,18 +11,22 @@ import { definedDisks } from '../definitions/defined-disks.ts';
 import { type Definition, factsOf } from '../definitions/definition.ts';
 import type { HostDomains } from './domains/domains.ts';
 
-interface ListingParts {
+interface ListingDependencies {
   readonly clock: Clock;
   readonly ownership: Ownership;
 }
 
 export class VmListings {
-  readonly #parts: ListingParts;
+  readonly #dependencies: ListingDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #domains: HostDomains;
 
-  constructor(parts: ListingParts, definitions: Shelf<Definition>, domains: HostDomains) {
-    this.#parts = parts;
+  constructor(
+    dependencies: ListingDependencies,
+    definitions: Shelf<Definition>,
+    domains: HostDomains,
+  ) {
+    this.#dependencies = dependencies;
     this.#definitions = definitions;
     this.#domains = domains;
   }
@@ -47,7 +51,7 @@ export class VmListings {
   catchUp(done: Completion<void>): void {
     this.#definitions.catchUp((caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
-      const parsing = mapEach(this.#parts.ownership.list(), ({ vm }) => {
+      const parsing = mapEach(this.#dependencies.ownership.list(), ({ vm }) => {
         const definition = this.#definitions.get(vm);
         return definition && definedDisks(definition.spec);
       });
@@ -60,7 +64,7 @@ export class VmListings {
     const listed = yield* mapEach(this.#definitions.all(), ([vm, definition]) => {
       const { spec, autostart, unconfirmed } = definition;
       if (spec.kind === 'libvirt') return null;
-      const owner = this.#parts.ownership.get(vm)?.owner ?? null;
+      const owner = this.#dependencies.ownership.get(vm)?.owner ?? null;
       const { memoryBytes } = factsOf(vm, spec);
       const flags = {
         ...(autostart && { autostart }),
@@ -72,6 +76,6 @@ export class VmListings {
   }
 
   #run<T>(work: Work<T>, done: Completion<T>): void {
-    runPlainSteps(inSlices(this.#parts.clock, work), done);
+    runPlainSteps(inSlices(this.#dependencies.clock, work), done);
   }
 }

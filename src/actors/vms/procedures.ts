@@ -6,13 +6,13 @@
 import type { VmAction, VmCore, VmInput } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed } from '../../util/errors.ts';
-import { attempt, contain } from '../../util/steps.ts';
-import { tooManyCalls } from '../calls.ts';
+import { attempt, callCatching } from '../../util/steps.ts';
+import { tooManyCallsError } from '../calls.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
 export type PortAction = Exclude<VmAction, { readonly type: 'watchLog' }>;
 
-export interface ProcedureParts {
+export interface ProcedureDependencies {
   /** `atEnd` takes what has to be called once the procedure has ended. */
   readonly perform: (
     vm: string,
@@ -30,7 +30,7 @@ interface Run {
   readonly done: Completion<never>;
 }
 
-export type ProcedureNews =
+export type ProceduresMessage =
   /**
    * Starts a VM operation. If the actor refuses this message, the sender must call `done` itself.
    */
@@ -38,54 +38,56 @@ export type ProcedureNews =
   | { readonly type: 'input'; readonly id: number; readonly input: VmInput }
   | { readonly type: 'logChanged'; readonly vm: string };
 
-type Context = ActorContext<ProcedureNews>;
+type Context = ActorContext<ProceduresMessage>;
 
 const RUNNING_MAX = 4_096;
 
-export function procedureActor(parts: ProcedureParts): SpawnOptions<Procedures, ProcedureNews> {
+export function procedureActor(
+  dependencies: ProcedureDependencies,
+): SpawnOptions<Procedures, ProceduresMessage> {
   return {
     name: 'vm-procedures',
     mailboxLimit: RUNNING_MAX,
-    initialState: (context) => new Procedures(parts, context),
-    behavior: (procedures, news, context) => {
-      procedures.receive(news, context);
+    initialState: (context) => new Procedures(dependencies, context),
+    behavior: (procedures, message, context) => {
+      procedures.receive(message, context);
       return procedures;
     },
   };
 }
 
 class Procedures {
-  readonly #parts: ProcedureParts;
+  readonly #dependencies: ProcedureDependencies;
   readonly #running = new Map<number, Run>();
   /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
   readonly #watching = new Map<number, string>();
   readonly #cleanUps = new Map<number, () => void>();
   #lastId = 0;
 
-  constructor(parts: ProcedureParts, context: Context) {
-    this.#parts = parts;
+  constructor(dependencies: ProcedureDependencies, context: Context) {
+    this.#dependencies = dependencies;
     // If our mailbox is full, a notification of a log change is lost. The waiting operation then
     // notices the change when its timeout fires.
     const changed = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
-    parts.onLogChange((vm) => {
+    dependencies.onLogChange((vm) => {
       if (this.#watching.size > 0) changed(vm);
     });
   }
 
-  receive(news: ProcedureNews, context: Context): void {
-    switch (news.type) {
+  receive(message: ProceduresMessage, context: Context): void {
+    switch (message.type) {
       case 'run':
         if (this.#running.size >= RUNNING_MAX) {
-          return context.effect(() => news.done(failed(tooManyCalls())));
+          return context.effect(() => message.done(failed(tooManyCallsError())));
         }
         this.#lastId += 1;
-        this.#running.set(this.#lastId, news);
+        this.#running.set(this.#lastId, message);
         return this.#step(this.#lastId, { type: 'begin' }, context);
       case 'input':
-        return this.#step(news.id, news.input, context);
+        return this.#step(message.id, message.input, context);
       case 'logChanged':
         for (const [id, vm] of [...this.#watching]) {
-          if (vm === news.vm) this.#step(id, { type: 'logChanged' }, context);
+          if (vm === message.vm) this.#step(id, { type: 'logChanged' }, context);
         }
     }
   }
@@ -109,12 +111,12 @@ class Procedures {
           });
           break;
         case 'audit':
-          context.effect(() => this.#parts.audit(vm, effect.message));
+          context.effect(() => this.#dependencies.audit(vm, effect.message));
           break;
         case 'watchLog': {
-          const late = { type: 'input', id, input: { type: 'timeout' } } as const;
+          const timeoutMessage = { type: 'input', id, input: { type: 'timeout' } } as const;
           this.#watching.set(id, vm);
-          context.setTimer(String(id), context.nowUs() + effect.timeoutMs * 1000, late);
+          context.setTimer(String(id), context.nowUs() + effect.timeoutMs * 1000, timeoutMessage);
           break;
         }
         default:
@@ -129,6 +131,8 @@ class Procedures {
       return { type: 'input', id, input };
     });
     const atEnd = (cleanUp: () => void): void => void this.#cleanUps.set(id, cleanUp);
-    context.effect(() => contain((answer) => this.#parts.perform(vm, action, answer, atEnd), done));
+    context.effect(() =>
+      callCatching((answer) => this.#dependencies.perform(vm, action, answer, atEnd), done),
+    );
   }
 }

@@ -22,7 +22,7 @@ import { kernelBootId } from '../../system/boot-id.ts';
 import { monitorDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
 import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
-import { complete, guestError } from '../../util/promised.ts';
+import { complete, toDwcpError } from '../../util/promised.ts';
 
 export function realVmPorts(options: StartNodeOptions): VmPorts {
   const { dataDir, qemu, directUnderKvm, fencing, network = {} } = options;
@@ -65,7 +65,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
       try {
         return Math.max(0, ...new ImageRecords(dataDir).of(vm).map(({ epoch }) => epoch));
       } catch (error) {
-        throw guestError(error);
+        throw toDwcpError(error);
       }
     },
     fence: (host, done) => {

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { FenceProof, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
-import { amount, checked, name, vmName } from '../schemas.ts';
+import { amount, name, validate, vmName } from '../schemas.ts';
 
 const disk = z.object({
   location: name,
@@ -43,9 +43,9 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean(), epoch: amount.optional() }),
 ]);
 
-export function readRequest(said: unknown): Outcome<VmRequest> {
+export function readRequest(input: unknown): Outcome<VmRequest> {
   return outcomeOf(() =>
-    checked(requestSchema, said, 'a request about a VM', 'Update all agents.'),
+    validate(requestSchema, input, 'a request about a VM', 'Update all agents.'),
   );
 }
 
@@ -58,7 +58,7 @@ const proofSchema = z.object({ owner: name, epoch: amount.int(), bootCount: amou
 
 export function readProof(answer: unknown): Outcome<FenceProof> {
   return outcomeOf(() => {
-    const proof = checked(proofSchema, answer, 'a proof of fencing', 'Update all agents.');
+    const proof = validate(proofSchema, answer, 'a proof of fencing', 'Update all agents.');
     return { ...proof, bootCount: proof.bootCount };
   });
 }

@@ -4,11 +4,11 @@ import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import { isCurrent } from '../../protocols/ownership/wanted.ts';
 import type { HostKnowledge, VmCore } from '../../protocols/vms/procedure.ts';
 import {
+  type AttemptResult,
   CRASHES_MAX,
   type LoopEffect,
   RestartLoop,
-  type Slow,
-  type Tried,
+  type SlowStart,
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
@@ -17,10 +17,10 @@ import type { Completion } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { EndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
-import type { FencingParts } from './fencing.ts';
+import type { FencingDependencies } from './fencing.ts';
 
-export interface RestartParts extends Pick<FencingParts, 'warn' | 'showObstacle'> {
-  readonly known: HostKnowledge;
+export interface RestartDependencies extends Pick<FencingDependencies, 'warn' | 'showObstacle'> {
+  readonly knowledge: HostKnowledge;
   readonly ends: EndReports;
   readonly ownership: Ownership;
   readonly view: NodeView;
@@ -28,8 +28,8 @@ export interface RestartParts extends Pick<FencingParts, 'warn' | 'showObstacle'
 }
 
 export type RestartMessage =
-  | Slow
-  | Tried
+  | SlowStart
+  | AttemptResult
   | { readonly type: 'poll' }
   | { readonly type: 'reported'; readonly vm: string; readonly isDone: boolean };
 
@@ -38,12 +38,14 @@ type Context = ActorContext<RestartMessage>;
 const POLL_EVERY_US = 1_000_000;
 const REPORTS_AT_ONCE = 32;
 
-export function restartActor(parts: RestartParts): SpawnOptions<Restarts, RestartMessage> {
+export function restartActor(
+  dependencies: RestartDependencies,
+): SpawnOptions<Restarts, RestartMessage> {
   return {
     name: 'restarts',
     // One waiting poll serves for all, and a slow start is reported again.
     mailboxLimit: 1,
-    initialState: (context) => new Restarts(parts, context),
+    initialState: (context) => new Restarts(dependencies, context),
     behavior: (actor, message, context) => {
       actor.receive(message, context);
       return actor;
@@ -52,15 +54,15 @@ export function restartActor(parts: RestartParts): SpawnOptions<Restarts, Restar
 }
 
 class Restarts {
-  readonly #parts: RestartParts;
+  readonly #dependencies: RestartDependencies;
   readonly #loop: RestartLoop;
   readonly #reporting = new Set<string>();
 
-  constructor(parts: RestartParts, context: Context) {
-    this.#parts = parts;
-    this.#loop = new RestartLoop(parts.known, context.nowUs());
-    parts.view.restartObstacles = this.#loop.obstacles;
-    parts.ends.onAdded = context.listener<string>(() => ({ type: 'poll' }));
+  constructor(dependencies: RestartDependencies, context: Context) {
+    this.#dependencies = dependencies;
+    this.#loop = new RestartLoop(dependencies.knowledge, context.nowUs());
+    dependencies.view.restartObstacles = this.#loop.obstacles;
+    dependencies.ends.onAdded = context.listener<string>(() => ({ type: 'poll' }));
     pollLater(context);
   }
 
@@ -72,9 +74,9 @@ class Restarts {
     if (message.type === 'poll') {
       pollLater(context);
       // The node's own poll rests while this host has no VM.
-      this.#parts.view.showLeader(this.#parts.ownership.group());
+      this.#dependencies.view.showLeader(this.#dependencies.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
-      if (this.#parts.ownership.hasCaughtUp?.() === false) return;
+      if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportAll(context);
     }
     for (const effect of this.#loop.step({ ...message, nowUs: context.nowUs() }))
@@ -82,38 +84,40 @@ class Restarts {
   }
 
   #reportAll(context: Context): void {
-    for (const [vm, end] of this.#parts.ends.pending) {
+    for (const [vm, end] of this.#dependencies.ends.pending) {
       if (this.#reporting.size < REPORTS_AT_ONCE && !this.#reporting.has(vm))
         this.#report(vm, end, context);
     }
   }
 
   #report(vm: string, end: RunEnd, context: Context): void {
-    const { known, ends, ownership } = this.#parts;
-    const log = known.log();
-    const matters = known.isDefined(vm) && isCurrent(end, log.histories.get(vm));
+    const { knowledge, ends, ownership } = this.#dependencies;
+    const log = knowledge.log();
+    const isRelevant = knowledge.isDefined(vm) && isCurrent(end, log.histories.get(vm));
     // An autostart that is switched on later must not act on a boot that is long past.
-    const ending = end.ending === 'shutDown' && !known.hasAutostart(vm) ? 'stopped' : end.ending;
+    const ending =
+      end.ending === 'shutDown' && !knowledge.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
     const isOver = ending === 'stopped' && log.get(vm) === null;
-    if (matters && !log.upgrade.isLatest && !isOver) return;
+    if (isRelevant && !log.upgrade.isLatest && !isOver) return;
     this.#reporting.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
-    if (!matters || !log.upgrade.isLatest) return context.effect(() => ends.remove(vm, end, done));
+    if (!isRelevant || !log.upgrade.isLatest)
+      return context.effect(() => ends.remove(vm, end, done));
     const answered: Completion<unknown> = (answer) =>
       answer.ok ? ends.remove(vm, end, done) : done(answer);
     context.effect(() => ownership.propose({ type: 'ended', vm, ...end, ending }, null, answered));
   }
 
   #perform(effect: LoopEffect, context: Context): void {
-    const { known, ends, warn, showObstacle } = this.#parts;
+    const { knowledge, ends, warn, showObstacle } = this.#dependencies;
     const { vm } = effect;
     switch (effect.type) {
       case 'restartHere':
-        return this.#try(new Restart(vm, known), () => known.self, context);
+        return this.#attemptRestart(new Restart(vm, knowledge), () => knowledge.self, context);
       case 'restartElsewhere': {
-        const start = new Start(vm, undefined, known, effect.failedOn);
-        return this.#try(start, () => start.bootedOn, context);
+        const start = new Start(vm, undefined, knowledge, effect.failedOn);
+        return this.#attemptRestart(start, () => start.bootHost, context);
       }
       case 'giveUp':
         return context.effect(() => {
@@ -129,11 +133,11 @@ class Restarts {
     }
   }
 
-  #try(core: VmCore<unknown>, host: () => string | null, context: Context): void {
-    const tried = context.completion<unknown>((outcome) => {
+  #attemptRestart(core: VmCore<unknown>, host: () => string | null, context: Context): void {
+    const onAttemptDone = context.completion<unknown>((outcome) => {
       return { type: 'tried', vm: core.vm, host: host(), error: outcome.ok ? null : outcome.error };
     });
-    context.effect(() => this.#parts.run(core, tried));
+    context.effect(() => this.#dependencies.run(core, onAttemptDone));
   }
 }
 

@@ -2,13 +2,13 @@
 
 import type { SlowProcess } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
-import { IS_STARTING, stillStarting } from '../../protocols/vms/errors.ts';
+import { IS_STARTING, stillStartingError } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import { factsOf } from '../definitions/definition.ts';
 import type { NodeView } from '../view/view.ts';
 
-export interface SlowProcessParts {
+export interface SlowProcessDependencies {
   readonly self: string;
   readonly view: NodeView;
   readonly ports: Pick<VmPorts, 'watchExit'>;
@@ -18,11 +18,11 @@ export interface SlowProcessParts {
 export type OnSlowStart = (process?: SlowProcess) => void;
 
 export class SlowProcesses {
-  readonly #parts: SlowProcessParts;
+  readonly #dependencies: SlowProcessDependencies;
   readonly #report: (vm: string) => void;
 
-  constructor(parts: SlowProcessParts, report: (vm: string) => void) {
-    this.#parts = parts;
+  constructor(dependencies: SlowProcessDependencies, report: (vm: string) => void) {
+    this.#dependencies = dependencies;
     this.#report = report;
   }
 
@@ -36,7 +36,7 @@ export class SlowProcesses {
     start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
-    const { starting, preparations } = this.#parts.view;
+    const { starting, preparations } = this.#dependencies.view;
     let isListed = false;
     const list = (pid: number | null): void => {
       isListed = true;
@@ -60,10 +60,11 @@ export class SlowProcesses {
     stop: (done: Completion<void>) => void,
     done: Completion<void>,
   ): void {
-    const { self, view, ports } = this.#parts;
+    const { self, view, ports } = this.#dependencies;
     const pid = view.guests.get(vm)?.pid;
     const starting = view.starting.get(vm);
-    if (pid === undefined && starting) return done(failed(stillStarting(vm, self, starting.pid)));
+    if (pid === undefined && starting)
+      return done(failed(stillStartingError(vm, self, starting.pid)));
     const endWatch = isKill && pid ? ports.watchExit?.(pid, () => this.#report(vm)) : undefined;
     stop((outcome) => {
       endWatch?.();

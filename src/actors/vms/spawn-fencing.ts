@@ -3,33 +3,35 @@
 import type { StartNodeOptions } from '../../api.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import { NO_FENCING } from '../../ports/vms.ts';
-import { hasFencing } from '../../protocols/vms/fence.ts';
+import { hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import { fenceMonitorActor } from './fence-monitor.ts';
-import { type FencingNews, type FencingParts, fencingActor } from './fencing.ts';
-import type { KnowledgeParts } from './knowledge.ts';
+import { type FencingDependencies, type FencingMessage, fencingActor } from './fencing.ts';
+import type { KnowledgeDependencies } from './knowledge.ts';
 
-interface HostParts extends Pick<KnowledgeParts, 'ports' | 'view'>, Pick<FencingParts, 'warn'> {
+interface HostDependencies
+  extends Pick<KnowledgeDependencies, 'ports' | 'view'>,
+    Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
 }
 
 export function spawnFencing(
   host: ActorHost,
-  { fencing = {}, ports, placement, view, warn }: HostParts,
-  vms: Pick<FencingParts, 'known' | 'failOver' | 'pokeLog' | 'showObstacle'>,
-): ActorRef<FencingNews> {
-  const { known } = vms;
-  const given = Object.entries(fencing).filter(([, value]) => value !== undefined);
-  const settings = { ...NO_FENCING, ...Object.fromEntries(given) };
+  { fencing = {}, ports, placement, view, warn }: HostDependencies,
+  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'pokeLog' | 'showObstacle'>,
+): ActorRef<FencingMessage> {
+  const { knowledge } = vms;
+  const definedEntries = Object.entries(fencing).filter(([, value]) => value !== undefined);
+  const settings = { ...NO_FENCING, ...Object.fromEntries(definedEntries) };
   view.canFailOver = (vm) => {
     if (!hasFencing(settings)) return false;
-    const needs = known.needsOf(vm);
+    const needs = knowledge.needsOf(vm);
     return needs.ok && needs.value.diskHost === null;
   };
   const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.monitorFence;
-  if (monitor) host.spawn(fenceMonitorActor({ known, settings, monitor, view, warn }));
+  if (monitor) host.spawn(fenceMonitorActor({ knowledge, settings, monitor, view, warn }));
   return host.spawn(
     fencingActor({
       ...vms,

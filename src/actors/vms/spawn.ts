@@ -13,9 +13,9 @@ import { NO_FENCING, type StoredSpec, type Template } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { refusalToOpen } from '../../protocols/vms/boot.ts';
 import { CheckWriters, refusalOfLoggedWriter } from '../../protocols/vms/disk-writers.ts';
-import { APPLIED_WITHIN_MS } from '../../protocols/vms/errors.ts';
+import { APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
-import { shutdownWaitMs } from '../../protocols/vms/fence.ts';
+import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
   BootAction,
   FenceProof,
@@ -27,25 +27,25 @@ import type {
 import { procedureFor, refusalOfPeer } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runPlainSteps, type Steps } from '../../util/steps.ts';
-import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
-import { notTaken } from '../consensus/change-errors.ts';
+import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
+import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
-import type { PlacementParts, SpawnedPlacement } from '../placement/spawn.ts';
+import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import { askAll } from './ask-all.ts';
 import { definitionOf, maybeCoveredImages, unloggedSnapshot } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatch } from './domains/watch.ts';
-import type { FencingNews, FencingParts } from './fencing.ts';
-import { type ShutdownNews, shutdownActor } from './host-shutdown.ts';
-import { diskFacts, hostKnowledge, type KnowledgeParts } from './knowledge.ts';
+import type { FencingDependencies, FencingMessage } from './fencing.ts';
+import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
+import { diskFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
 import { VmListings } from './listings.ts';
 import {
   type PortAction,
-  type ProcedureNews,
-  type ProcedureParts,
+  type ProcedureDependencies,
+  type ProceduresMessage,
   procedureActor,
 } from './procedures.ts';
 import { mayBeSlow, readProof, readRequest } from './requests.ts';
@@ -53,10 +53,10 @@ import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcesses } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
 
-export interface VmsParts
-  extends KnowledgeParts,
-    Pick<PlacementParts, 'node' | 'random' | 'links' | 'router'>,
-    Pick<FencingParts, 'warn'> {
+export interface VmsDependencies
+  extends KnowledgeDependencies,
+    Pick<PlacementDependencies, 'node' | 'random' | 'links' | 'router'>,
+    Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly shutdown: StartNodeOptions['shutdown'];
   readonly placement: SpawnedPlacement;
@@ -67,41 +67,41 @@ const PREFIX = 'vms';
 const DONE: VmInput = { type: 'done' };
 
 export class SpawnedVms {
-  readonly known: HostKnowledge;
+  readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
   readonly listings: VmListings;
-  readonly shutdown: ActorRef<ShutdownNews>;
+  readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
-    done(failed(noAgent(this.#parts.self)));
-  readonly #parts: VmsParts;
+    done(failed(noAgentError(this.#dependencies.self)));
+  readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
-  readonly #procedures: ActorRef<ProcedureNews>;
-  readonly #calls: ActorRef<CallNews>;
-  readonly #fencing: ActorRef<FencingNews>;
+  readonly #procedures: ActorRef<ProceduresMessage>;
+  readonly #calls: ActorRef<CallsMessage>;
+  readonly #fencing: ActorRef<FencingMessage>;
   readonly #restarts: ActorRef<RestartMessage> | null;
   readonly #slow: SlowProcesses;
 
-  constructor(host: ActorHost, parts: VmsParts) {
-    const { ownership, links, router, ports, ends, warn } = parts;
-    this.#parts = parts;
-    this.#definitions = new Shelf(parts, DEFINITIONS);
-    this.#slow = new SlowProcesses(parts, (vm) => {
+  constructor(host: ActorHost, dependencies: VmsDependencies) {
+    const { ownership, links, router, ports, ends, warn } = dependencies;
+    this.#dependencies = dependencies;
+    this.#definitions = new Shelf(dependencies, DEFINITIONS);
+    this.#slow = new SlowProcesses(dependencies, (vm) => {
       this.#calls.tell({ type: 'progress', vm });
-      this.#passOver(vm);
+      this.#skipSlowVm(vm);
     });
     this.domains = new HostDomains({
-      ...parts,
+      ...dependencies,
       definitions: this.#definitions,
-      refusalOfWriter: (vm, spec) => refusalOfLoggedWriter(vm, spec, this.known),
+      refusalOfWriter: (vm, spec) => refusalOfLoggedWriter(vm, spec, this.knowledge),
       releaseGuest: (guestName, done) =>
-        tell(parts.node, { type: 'release', guestName, done }, done),
+        tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
-    this.known = hostKnowledge(parts, this.#definitions, this.domains.known);
-    this.listings = new VmListings(parts, this.#definitions, this.domains);
+    this.knowledge = hostKnowledge(dependencies, this.#definitions, this.domains.known);
+    this.listings = new VmListings(dependencies, this.#definitions, this.domains);
     this.#procedures = host.spawn(
       procedureActor({
-        perform: (...asked) => this.#perform(...asked),
+        perform: (...args) => this.#perform(...args),
         onLogChange: (listener) => ownership.onChange(listener),
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
       }),
@@ -113,75 +113,77 @@ export class SpawnedVms {
       }),
     );
     router.register(PREFIX, this.#calls, 'lose');
-    const { known, domains } = this;
+    const { knowledge, domains } = this;
     const showObstacle = this.#showObstacle.bind(this);
-    this.#fencing = spawnFencing(host, parts, {
-      known,
-      failOver: (vm, done) => this.run(new Failover(vm, known), done),
+    this.#fencing = spawnFencing(host, dependencies, {
+      knowledge,
+      failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
       pokeLog: () => this.#definitions.catchUp(() => {}),
       showObstacle,
     });
     const settings = {
-      vms: parts.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
-      timeoutMs: parts.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
+      vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
+      timeoutMs: dependencies.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
     };
-    const unseenDomains = (): readonly string[] => domains.runningHere(parts.view.guests);
-    this.shutdown = host.spawn(shutdownActor({ ...parts, settings, unseenDomains }));
+    const unseenDomains = (): readonly string[] => domains.runningHere(dependencies.view.guests);
+    this.shutdown = host.spawn(shutdownActor({ ...dependencies, settings, unseenDomains }));
     const run = this.run.bind(this);
-    this.#restarts = ends && host.spawn(restartActor({ ...parts, known, ends, run, showObstacle }));
+    this.#restarts =
+      ends && host.spawn(restartActor({ ...dependencies, knowledge, ends, run, showObstacle }));
     if (ports.domains === undefined) return;
-    host.spawn(domainWatch({ libvirt: ports.domains, ownership, known, domains, run, warn }));
+    host.spawn(domainWatch({ libvirt: ports.domains, ownership, knowledge, domains, run, warn }));
   }
 
   run<T>(core: VmCore<T>, done: Completion<T>): void {
-    tell(this.#procedures, { type: 'run', core, done }, done);
+    tellOrFail(this.#procedures, { type: 'run', core, done }, done);
   }
 
   shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
-    const limitMs = this.#parts.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
-    const leftMs = shutdownWaitMs(this.known.recordOf(host), limitMs);
+    const limitMs = this.#dependencies.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
+    const leftMs = shutdownWaitMs(this.knowledge.recordOf(host), limitMs);
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
   /** Failovers and restarts take turns, but none waits for a VM that is slow to start. */
-  #passOver(vm: string): void {
+  #skipSlowVm(vm: string): void {
     this.#fencing.tell({ type: 'slow', vm });
     this.#restarts?.tell({ type: 'slow', vm });
   }
 
   #showObstacle(vm: string, obstacle: string): void {
-    const { self: host, applied, ownership } = this.#parts;
+    const { self: host, applied, ownership } = this.#dependencies;
     const command = { type: 'waits', vm, host, obstacle } as const;
-    if (applied.machine.knows(command)) ownership.propose(command, APPLIED_WITHIN_MS, () => {});
+    if (applied.machine.supportsCommand(command))
+      ownership.propose(command, APPLY_TIMEOUT_MS, () => {});
   }
 
-  #servePeer(said: unknown, done: Completion<unknown>): void {
-    const { admin } = Object(said) as { readonly admin?: unknown };
+  #servePeer(payload: unknown, done: Completion<unknown>): void {
+    const { admin } = Object(payload) as { readonly admin?: unknown };
     if (admin !== undefined) return this.serveAdmin(admin, done);
-    const request = readRequest(said);
+    const request = readRequest(payload);
     if (!request.ok) return done(request);
-    const refusal = refusalOfPeer(request.value, this.known);
+    const refusal = refusalOfPeer(request.value, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
-    this.run(procedureFor(request.value, this.known), done);
+    this.run(procedureFor(request.value, this.knowledge), done);
   }
 
-  #perform(...[vm, action, answer, atEnd]: Parameters<ProcedureParts['perform']>): void {
-    const { node, adoption, ownership, placement, ends, view } = this.#parts;
-    const done = answering(answer, () => DONE);
+  #perform(...[vm, action, answer, atEnd]: Parameters<ProcedureDependencies['perform']>): void {
+    const { node, adoption, ownership, placement, ends, view } = this.#dependencies;
+    const done = mapToInput(answer, () => DONE);
     switch (action.type) {
       case 'catchUp':
         return this.listings.catchUp(done);
       case 'survey': {
-        const surveyed = answering<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
-        return tell(placement.actor, { type: 'survey', done: surveyed }, answer);
+        const surveyed = mapToInput<Cluster>(answer, (cluster) => ({ type: 'surveyed', cluster }));
+        return tellOrFail(placement.actor, { type: 'survey', done: surveyed }, answer);
       }
       case 'ask':
-        return this.#ask(action.host, action.request, done);
+        return this.#sendRequest(action.host, action.request, done);
       case 'askAll':
-        return askAll(action, this.#ask.bind(this), done);
+        return askAll(action, this.#sendRequest.bind(this), done);
       case 'putDefinition':
         return this.#put(vm, action, (put) => {
-          const { volumes } = this.#parts;
+          const { volumes } = this.#dependencies;
           if (put.ok && volumes) volumes.registry.redefined(vm, action.spec, done);
           else done(put);
         });
@@ -189,21 +191,27 @@ export class SpawnedVms {
         return ends ? ends.add(vm, action.epoch, 'stopped', done) : answer(succeeded(DONE));
       case 'propose':
         return ownership.propose(action.command, action.timeoutMs, (outcome) => {
-          done(outcome.ok && !outcome.value.ok ? failed(notTaken(outcome.value.code)) : outcome);
+          done(
+            outcome.ok && !outcome.value.ok
+              ? failed(changeRejectedError(outcome.value.code))
+              : outcome,
+          );
         });
       case 'fenceOwner': {
-        const asker = answering<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
+        const asker = mapToInput<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
         if (action.by === undefined)
-          return tell(this.#fencing, { type: 'prove', vm, asker }, answer);
-        return this.#ask(action.by, { type: 'fence', vm }, (proof) =>
+          return tellOrFail(this.#fencing, { type: 'prove', vm, asker }, answer);
+        return this.#sendRequest(action.by, { type: 'fence', vm }, (proof) =>
           asker(proof.ok ? readProof(proof.value) : proof),
         );
       }
       case 'admit':
-        return this.#ask(action.host, { type: 'admit', vm }, (said) =>
+        return this.#sendRequest(action.host, { type: 'admit', vm }, (payload) =>
           answer(
             succeeded(
-              said.ok ? admitted(said.value === true) : { type: 'refused', error: said.error },
+              payload.ok
+                ? admittedInput(payload.value === true)
+                : { type: 'refused', error: payload.error },
             ),
           ),
         );
@@ -230,12 +238,12 @@ export class SpawnedVms {
         );
       }
       case 'dropCopies':
-        return tell(node, { ...action, done }, done);
+        return tellOrFail(node, { ...action, done }, done);
       case 'unregister':
         return adoption.giveUp(vm, action.isConfirmedOff, done);
       case 'stopGuest': {
         const stop = (done: Completion<void>): void =>
-          tell(node, { ...action, guestName: vm, done }, done);
+          tellOrFail(node, { ...action, guestName: vm, done }, done);
         return this.#slow.stop(vm, action.force, stop, done);
       }
       default:
@@ -244,27 +252,27 @@ export class SpawnedVms {
   }
 
   #admit(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {
-    const { admit } = this.#parts.ports;
+    const { admit } = this.#dependencies.ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
     if (spec.kind === 'libvirt')
       this.domains.admit(
         vm,
         spec,
-        answering(answer, (doubts) => admitted(doubts.length === 0)),
+        mapToInput(answer, (doubts) => admittedInput(doubts.length === 0)),
       );
-    else if (admit === undefined) answer(succeeded(admitted(true)));
+    else if (admit === undefined) answer(succeeded(admittedInput(true)));
     else
       admit(
         vm,
         spec,
         templates,
-        answering(answer, () => admitted(true)),
+        mapToInput(answer, () => admittedInput(true)),
       );
   }
 
   #check(vm: string, spec: StoredSpec): DwcpError | null {
     if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
-    return this.#parts.ports.check(vm, spec);
+    return this.#dependencies.ports.check(vm, spec);
   }
 
   #ifDisksAreReady(
@@ -278,21 +286,25 @@ export class SpawnedVms {
   }
 
   *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
-    const { ports, volumes } = this.#parts;
+    const { ports, volumes } = this.#dependencies;
     const { checkMounts } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
-    yield* call<void>((done) => this.run(new CheckWriters(vm, spec, this.known), done));
+    yield* call<void>((done) => this.run(new CheckWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (volumes) yield* call<void>((done) => volumes.checkBoot(vm, spec, done));
     yield* this.#checkOverlays(vm, spec);
   }
 
   *#checkOverlays(vm: string, spec: StoredSpec): Steps<void> {
-    const { findNewerOverlay } = this.#parts.ports;
+    const { findNewerOverlay } = this.#dependencies.ports;
     if (findNewerOverlay === undefined || spec.kind !== 'qemu') return;
     const declared = [...spec.sharedDisks, ...spec.localDisks];
     const definition = this.#definitions.get(vm);
-    for (const disk of maybeCoveredImages(spec, definition, this.known.log().histories.get(vm))) {
+    for (const disk of maybeCoveredImages(
+      spec,
+      definition,
+      this.knowledge.log().histories.get(vm),
+    )) {
       const overlay = yield* call<string | null>((done) => findNewerOverlay(disk, declared, done));
       if (overlay !== null) throw unloggedSnapshot(vm, disk, overlay);
     }
@@ -304,23 +316,25 @@ export class SpawnedVms {
       // Repeating a definition, as a script may, confirms nothing.
       const doubt = this.#definitions.get(vm)?.unconfirmed;
       const isSettled = doubt === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
-      const noted = {
+      const optionalFields = {
         ...(templates.length > 0 && { templates }),
         ...(autostart && { autostart }),
         ...(doubt && !isSettled && { unconfirmed: doubt }),
       };
-      const facts = diskFacts(this.#parts);
-      const definition = outcomeOf(() => spec && { ...definitionOf(vm, spec, facts), ...noted });
+      const facts = diskFacts(this.#dependencies);
+      const definition = outcomeOf(
+        () => spec && { ...definitionOf(vm, spec, facts), ...optionalFields },
+      );
       if (definition.ok) this.#definitions.put(vm, definition.value, done);
       else done(definition);
     };
-    const { readTemplates } = this.#parts.ports;
+    const { readTemplates } = this.#dependencies.ports;
     if (spec === null || readTemplates === undefined) put([]);
     else readTemplates(spec, (read) => (read.ok ? put(read.value) : done(read)));
   }
 
   #boot(vm: string, action: BootAction, done: Completion<unknown>): void {
-    const { adoption } = this.#parts;
+    const { adoption } = this.#dependencies;
     const { spec } = action;
     const problem = this.#check(vm, action.spec);
     if (problem !== null) return done(failed(problem));
@@ -338,18 +352,29 @@ export class SpawnedVms {
     // A failover's check came before the fencing, while the old process could still write.
     if (action.isChecked) yield* this.#checkOverlays(vm, spec);
     // The disks were checked before the embedder's preparation, which may have taken minutes.
-    else if (this.known.needsPreparation?.()) yield* this.#checkDisks(vm, spec);
-    const refusal = refusalToOpen(vm, action, this.known);
+    else if (this.knowledge.needsPreparation?.()) yield* this.#checkDisks(vm, spec);
+    const refusal = refusalToOpen(vm, action, this.knowledge);
     if (refusal !== null) throw refusal;
     return yield* call<Guest>((opened) => {
       if (spec.kind === 'libvirt') this.domains.open(vm, spec, opened, onProgress);
       else
-        this.#parts.ports.open(vm, spec, opened, this.#definitions.get(vm)?.templates, onProgress);
+        this.#dependencies.ports.open(
+          vm,
+          spec,
+          opened,
+          this.#definitions.get(vm)?.templates,
+          onProgress,
+        );
     });
   }
 
-  #ask(peer: string, request: VmRequest, done: Completion<unknown>, timeoutMs?: number): void {
-    if (peer === this.#parts.self) this.run(procedureFor(request, this.known), done);
+  #sendRequest(
+    peer: string,
+    request: VmRequest,
+    done: Completion<unknown>,
+    timeoutMs?: number,
+  ): void {
+    if (peer === this.#dependencies.self) this.run(procedureFor(request, this.knowledge), done);
     else this.call(peer, request, done, timeoutMs);
   }
 
@@ -359,23 +384,23 @@ export class SpawnedVms {
     done: Completion<unknown>,
     timeoutMs?: number,
   ): void {
-    const { view, random } = this.#parts;
-    if (!view.links.has(peer)) return done(failed(unanswered(peer)));
+    const { view, random } = this.#dependencies;
+    if (!view.links.has(peer)) return done(failed(noAnswerError(peer)));
     const id = randomHex(random, 8);
-    const onProgress = mayBeSlow(request) ? () => this.#passOver(request.vm) : undefined;
-    tell(this.#calls, { type: 'call', id, peer, request, timeoutMs, onProgress, done }, done);
+    const onProgress = mayBeSlow(request) ? () => this.#skipSlowVm(request.vm) : undefined;
+    tellOrFail(this.#calls, { type: 'call', id, peer, request, timeoutMs, onProgress, done }, done);
   }
 }
 
-function admitted(isCertain: boolean): VmInput {
+function admittedInput(isCertain: boolean): VmInput {
   return { type: 'admitted', isCertain };
 }
 
-function noAgent(host: string): DwcpError {
+function noAgentError(host: string): DwcpError {
   const what = `"${host}" is embedded in another program, and takes no operator's requests`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Use that program.' });
 }
 
-function answering<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {
+function mapToInput<T>(answer: Completion<VmInput>, toInput: (value: T) => VmInput): Completion<T> {
   return (outcome) => answer(outcome.ok ? succeeded(toInput(outcome.value)) : outcome);
 }

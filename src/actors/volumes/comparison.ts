@@ -5,14 +5,14 @@ import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/sc
 import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import {
+  compareVolumeIdentity,
   differingSamples,
-  recognise,
   VERDICTS,
   type Verdict,
 } from '../../protocols/volumes/identity.ts';
 import type { Steps } from '../../util/steps.ts';
 
-export interface Question extends NamedVolume {
+export interface VolumeQuery extends NamedVolume {
   /** Of quick samples, which are compared if the identity decides nothing. */
   readonly digests?: readonly string[] | undefined;
 }
@@ -25,7 +25,7 @@ interface Answer {
   readonly machine: string;
 }
 
-export type Compared = Question & Answer;
+export type ComparedVolume = VolumeQuery & Answer;
 
 const SAMPLES_MAX = 256;
 const digests = z.array(z.string().max(64)).max(SAMPLES_MAX).optional();
@@ -36,13 +36,13 @@ const answerSchema: z.ZodType<Answer> = z.object({
   machine: z.string(),
 });
 
-export function* answerPeer(host: VolumeHost, said: unknown): Steps<readonly Answer[]> {
-  const { data: questions } = questionsSchema.safeParse(said);
+export function* answerPeer(host: VolumeHost, payload: unknown): Steps<readonly Answer[]> {
+  const { data: questions } = questionsSchema.safeParse(payload);
   if (questions === undefined)
     throw protocolViolation('the source sent an invalid list of volumes');
   const answers: Answer[] = [];
   for (const { file, identity, digests = [] } of questions) {
-    const verdict = recognise(identity, yield* findVolume(host, file));
+    const verdict = compareVolumeIdentity(identity, yield* findVolume(host, file));
     const isSampled = verdict === 'unknown' && digests.length > 0;
     const samples = isSampled ? yield* samplesOf(host, file, 'quick') : null;
     const differing = samples === null ? [] : differingSamples(digests, samples);
@@ -51,9 +51,12 @@ export function* answerPeer(host: VolumeHost, said: unknown): Steps<readonly Ans
   return answers;
 }
 
-export function readAnswers(questions: readonly Question[], said: unknown): readonly Compared[] {
+export function readAnswers(
+  questions: readonly VolumeQuery[],
+  payload: unknown,
+): readonly ComparedVolume[] {
   return questions.map((question, at) => {
-    const { data } = answerSchema.safeParse(Object(said)[at]);
+    const { data } = answerSchema.safeParse(Object(payload)[at]);
     if (data !== undefined) return { ...question, ...data };
     throw protocolViolation('the destination sent an invalid answer about a volume');
   });

@@ -1,19 +1,19 @@
 /** A source's checks of the volumes that its VM leaves in place, or copies. */
 
-import { readDiskTerms } from '../../hypervisors/vmm/disk-terms.ts';
+import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { identify, samplesOf } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { SOURCE_VOLUMES } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
-import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
 import type { NamedVolume, SourceVolume, VolumeHost } from '../../ports/volumes.ts';
-import { readRemarks } from '../../protocols/migration/remarks.ts';
-import { isCephImage, shownName } from '../../protocols/vmm/disks/ceph-names.ts';
+import { readWarnings } from '../../protocols/migration/warnings.ts';
+import { displayName, isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
 import { differingSamples } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
-import type { Compared, Question } from './comparison.ts';
+import type { ComparedVolume, VolumeQuery } from './comparison.ts';
 
 /** The two hosts of a migration, as its source sees them. */
 export interface Route {
@@ -22,7 +22,7 @@ export interface Route {
   readonly to: string;
   /** The destination runs a release that knows no volumes. */
   readonly isOlder: boolean;
-  readonly compare: (questions: readonly Question[]) => Steps<readonly Compared[]>;
+  readonly compare: (questions: readonly VolumeQuery[]) => Steps<readonly ComparedVolume[]>;
 }
 
 /** The key in the launch data, which a restarted source has too. */
@@ -32,19 +32,19 @@ const UNPROVEN = 'unprovenVolumes';
 export function* describeWithVolumes(
   route: Route,
   guest: Guest,
-  wishes: MigrationRequestOptions,
+  options: MigrationRequestOptions,
 ): Steps<GuestDescription> {
   const read = yield* tryCall<readonly OpenImage[]>((done) => guest.images?.(done));
   const images = read.ok ? read.value : [];
   const undeclared = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
-  const mayShare = !route.isOlder && wishes.disks !== 'copy';
+  const mayShare = !route.isOlder && options.disks !== 'copy';
   const provenShared = mayShare ? yield* findShared(route, undeclared) : [];
   const description = yield* call<GuestDescription>((done) =>
-    guest.describe?.({ ...wishes, provenShared }, done),
+    guest.describe?.({ ...options, provenShared }, done),
   );
   // Only now, because the hypervisor has the better words for a VM that cannot be asked.
   if (!read.ok) throw read.error;
-  const { copied, shared } = readDiskTerms(description);
+  const { copied, shared } = readDiskParameters(description);
   const claimed = images
     .filter(({ drive }) => drive !== TPM_DRIVE)
     .filter(({ file, isShared }) => isShared || shared.some((disk) => disk.file === file))
@@ -56,13 +56,13 @@ export function* describeWithVolumes(
     ...(copied.length > 0 && { [SOURCE_VOLUMES]: yield* describeSources(route, copied, images) }),
     ...(unproven.length > 0 && { [UNPROVEN]: unproven }),
     ...(warnings.length > 0 && {
-      warnings: [...warnings, ...readRemarks(description.launch).warnings],
+      warnings: [...warnings, ...readWarnings(description.launch).warnings],
     }),
   };
   return { ...description, launch };
 }
 
-export function unprovenIn(launchJson: string): readonly NamedVolume[] {
+export function parseUnprovenVolumes(launchJson: string): readonly NamedVolume[] {
   // This runs in the downtime, and a domain's launch data can be large.
   return (launchJson.includes(UNPROVEN) && JSON.parse(launchJson)[UNPROVEN]) || [];
 }
@@ -72,20 +72,20 @@ export function unprovenIn(launchJson: string): readonly NamedVolume[] {
  * write, and the destination's hooks have activated what was missing.
  */
 export function* compareFlushed(route: Route, unproven: readonly NamedVolume[]): Steps<void> {
-  const questions: Question[] = [];
+  const questions: VolumeQuery[] = [];
   for (const volume of unproven) {
     const samples = yield* samplesOf(route.host, volume.file, 'quick');
     questions.push({ ...volume, digests: samples?.digests });
   }
   for (const { file, verdict, differing, digests = [] } of yield* route.compare(questions)) {
-    if (verdict === 'different') throw notShared(route, file, 'is another volume');
-    if (verdict === 'missing') throw notShared(route, file, 'is missing');
+    if (verdict === 'different') throw notSharedError(route, file, 'is another volume');
+    if (verdict === 'missing') throw notSharedError(route, file, 'is missing');
     if (differing.length === 0) continue;
     // Another VM may be writing to a shareable disk. Those blocks have then changed here too.
-    const again = yield* samplesOf(route.host, file, 'quick');
-    const rewritten = again === null ? [] : differingSamples(digests, again);
+    const freshSamples = yield* samplesOf(route.host, file, 'quick');
+    const rewritten = freshSamples === null ? [] : differingSamples(digests, freshSamples);
     if (differing.some((at) => !rewritten.includes(at)))
-      throw notShared(route, file, 'holds other data');
+      throw notSharedError(route, file, 'holds other data');
   }
 }
 
@@ -109,7 +109,7 @@ function* checkClaimed(
 ): Steps<{ readonly unproven: readonly NamedVolume[]; readonly warnings: readonly string[] }> {
   const { host, from, to } = route;
   const warning = (file: string, why: string): string =>
-    `${shownName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
+    `${displayName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
   if (route.isOlder) {
     const why = `${to} runs an older release of dwcp`;
     const volumes = yield* identify(host, files);
@@ -117,14 +117,14 @@ function* checkClaimed(
   }
   const compared = yield* route.compare(yield* identify(host, files, 'migration'));
   const unproven: NamedVolume[] = [];
-  const warnings = unexamined(files, compared).map((file) =>
+  const warnings = unexaminedPaths(files, compared).map((file) =>
     warning(file, `the agent on ${from} cannot examine it`),
   );
   for (const { file, identity, verdict } of compared) {
     if (verdict === 'same') continue;
-    if (verdict === 'different') throw notShared(route, file, 'is another volume');
+    if (verdict === 'different') throw notSharedError(route, file, 'is another volume');
     if (isCephImage(file)) {
-      if (verdict === 'missing') throw notShared(route, file, 'is missing');
+      if (verdict === 'missing') throw notSharedError(route, file, 'is missing');
       warnings.push(
         warning(file, "both agents need the keyring of the image's Ceph user for that"),
       );
@@ -138,7 +138,10 @@ function* checkClaimed(
 }
 
 /** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
-function unexamined(files: readonly string[], found: readonly NamedVolume[]): readonly string[] {
+function unexaminedPaths(
+  files: readonly string[],
+  found: readonly NamedVolume[],
+): readonly string[] {
   return files.filter((path) => path.startsWith('/') && !found.some(({ file }) => file === path));
 }
 
@@ -155,7 +158,7 @@ function* describeSources(
   const sources: SourceVolume[] = [];
   for (const { file, identity } of yield* identify(route.host, files)) {
     // An older destination knows a volume in use only by its lock, which a device does not show.
-    if (route.isOlder && overwrites && identity.isDevice) throw cannotTell(route, file);
+    if (route.isOlder && overwrites && identity.isDevice) throw cannotCompareError(route, file);
     const isWanted = tops.includes(file) && (overwrites || identity.isDevice);
     const read = isWanted ? yield* samplesOf(route.host, file, 'thorough') : null;
     const samples = read && { summary: read.summary, isBlank: read.isBlank };
@@ -163,7 +166,7 @@ function* describeSources(
   }
   // The destination would take a source that tells nothing for one of an older release.
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
-  const unknown = unexamined(overwriting, sources).map((file) => ({
+  const unknown = unexaminedPaths(overwriting, sources).map((file) => ({
     file,
     identity,
     samples: null,
@@ -171,15 +174,15 @@ function* describeSources(
   return [...sources, ...unknown];
 }
 
-function notShared({ from, to }: Route, file: string, how: string): DwcpError {
-  const what = `${shownName(file)} is not shared between ${from} and ${to}: on ${to} that path ${how}`;
+function notSharedError({ from, to }: Route, file: string, explanation: string): DwcpError {
+  const what = `${displayName(file)} is not shared between ${from} and ${to}: on ${to} that path ${explanation}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `The VM stays on ${from}. Mount or attach the same storage on ${to}. If the disk is local, stop declaring it shared, and copy it to a new file: --disk NAME=PATH.`,
   });
 }
 
-function cannotTell({ from, to }: Route, file: string): DwcpError {
-  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${shownName(file)}`;
+function cannotCompareError({ from, to }: Route, file: string): DwcpError {
+  const what = `${to} runs an older release of dwcp, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${displayName(file)}`;
   return new DwcpError('ERR_DWCP_FEATURE', what, {
     hint: `Upgrade dwcp on ${to}, or copy the disk to a new file and overwrite nothing.`,
   });

@@ -32,25 +32,25 @@ import {
   refusalOfVolume,
   type VolumeRecord,
   volumesToCheck,
-  wrongVolume,
+  wrongVolumeError,
 } from '../../protocols/volumes/boot.ts';
 import {
+  compareVolumeIdentity,
   hasSameInode,
   isIdentified,
   needsRenewal,
-  recognise,
 } from '../../protocols/volumes/identity.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { inSlices, mapEach, type Work } from '../../util/slices.ts';
 import { call, runSteps, type Steps } from '../../util/steps.ts';
-import { type DocumentKind, Shelf, type ShelfParts } from '../consensus/shelf.ts';
+import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { definedDisks } from '../definitions/defined-disks.ts';
 import { DEFINITIONS, type Definition } from '../definitions/definition.ts';
 import { contentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { refuseOtherWriter } from './writers.ts';
 
-const sampled = z.object({ top: z.string().optional(), summary: z.string().optional() });
+const sampledSchema = z.object({ top: z.string().optional(), summary: z.string().optional() });
 const RECORDS: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
   purpose: 'upkeep',
@@ -58,7 +58,7 @@ const RECORDS: DocumentKind<VolumeRecord> = {
     host: name,
     revision: amount,
     volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
-    backing: z.array(namedVolumeSchema.and(sampled)).max(VOLUMES_MAX),
+    backing: z.array(namedVolumeSchema.and(sampledSchema)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
   }),
 };
@@ -86,19 +86,19 @@ interface Recording {
 type FindShared = (files: readonly string[]) => Steps<readonly string[]>;
 
 export class VolumeRegistry {
-  readonly #parts: ShelfParts;
+  readonly #dependencies: ShelfDependencies;
   readonly #host: VolumeHost;
   readonly #findShared: FindShared;
   readonly #records: Shelf<VolumeRecord>;
   readonly #definitions: Shelf<Definition>;
   readonly #recordings = new WeakMap<Guest, Recording>();
 
-  constructor(parts: ShelfParts, host: VolumeHost, findShared: FindShared) {
+  constructor(dependencies: ShelfDependencies, host: VolumeHost, findShared: FindShared) {
     this.#findShared = findShared;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#host = host;
-    this.#records = new Shelf(parts, RECORDS);
-    this.#definitions = new Shelf(parts, DEFINITIONS);
+    this.#records = new Shelf(dependencies, RECORDS);
+    this.#definitions = new Shelf(dependencies, DEFINITIONS);
   }
 
   /** Call it regularly for a VM that runs here, with the images that its history has accepted. */
@@ -120,7 +120,7 @@ export class VolumeRegistry {
 
   /** Call after a definition has changed. The disks of a running VM are current as they are logged. */
   redefined(vm: string, spec: StoredSpec | null, done: Completion<void>): void {
-    const { machine } = this.#parts.applied;
+    const { machine } = this.#dependencies.applied;
     const isRunning = machine.get(vm)?.epoch === (machine.histories.get(vm)?.ranEpoch ?? 0);
     const isOverruled = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
     const isObsolete = this.#records.get(vm) !== null && (isOverruled || !this.#exists(vm));
@@ -131,7 +131,7 @@ export class VolumeRegistry {
   /** The domain as if its proven disks were declared shared. A proof lapses when the disks may have moved. */
   withProvenDisks(vm: string, spec: DomainSpec): DomainSpec {
     const record = this.#records.get(vm);
-    const revision = this.#parts.applied.machine.histories.get(vm)?.revision;
+    const revision = this.#dependencies.applied.machine.histories.get(vm)?.revision;
     if (record === null || record.revision !== revision || this.#isPbft) return spec;
     // An operator has since declared the files of one host current.
     if ((spec.currentAt ?? -1) >= revision) return spec;
@@ -142,7 +142,7 @@ export class VolumeRegistry {
   *checkBoot(vm: string, spec: StoredSpec): Steps<void> {
     if (spec.kind === 'memory' || this.#isPbft) return;
     const record = this.#records.get(vm);
-    const { self: host, applied } = this.#parts;
+    const { self: host, applied } = this.#dependencies;
     const log = {
       self: host,
       machine: applied.machine,
@@ -157,16 +157,17 @@ export class VolumeRegistry {
       spec.kind === 'qemu' || homeOf(spec, applied.machine.histories.get(vm)) === host;
     const boot = { ...spec, vm, host, files: filesOf(spec), currentAt, isAtItsDisks };
     for (const volume of volumesToCheck(boot, record)) {
-      const found = yield* findVolume(this.#host, volume.file);
-      const refusal = refusalOfVolume(boot, record, volume, found);
+      const volumeLookup = yield* findVolume(this.#host, volume.file);
+      const refusal = refusalOfVolume(boot, record, volume, volumeLookup);
       if (refusal !== null) throw refusal;
     }
     for (const { file, identity, top, summary } of backingToCheck(boot, record)) {
-      if (recognise(identity, yield* findVolume(this.#host, file)) !== 'different') continue;
+      if (compareVolumeIdentity(identity, yield* findVolume(this.#host, file)) !== 'different')
+        continue;
       const samples = yield* samplesOf(this.#host, file, 'quick');
       if (samples === null || samples.summary === summary) continue;
       const what = `${file}, a backing file of ${top}, has other content on ${host} than "${vm}" last read on ${record.host}`;
-      throw wrongVolume(boot, what);
+      throw wrongVolumeError(boot, what);
     }
   }
 
@@ -175,8 +176,8 @@ export class VolumeRegistry {
    * identities or an operator has overruled them. Null if the domain is at home.
    */
   unlogged(vm: string, spec: DomainSpec): { home: string; files: readonly string[] } | null {
-    const home = homeOf(spec, this.#parts.applied.machine.histories.get(vm));
-    if (home === null || home === this.#parts.self) return null;
+    const home = homeOf(spec, this.#dependencies.applied.machine.histories.get(vm));
+    if (home === null || home === this.#dependencies.self) return null;
     const record = this.#isPbft ? null : this.#records.get(vm);
     const logged =
       record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
@@ -188,25 +189,26 @@ export class VolumeRegistry {
   }
 
   /** What a copy of the disks of `vm` to this host must respect. */
-  loggedFor(vm: string): LoggedVolumes {
-    const sourceEpoch = this.#parts.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
+  loggedVolumesFor(vm: string): LoggedVolumes {
+    const sourceEpoch =
+      this.#dependencies.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
     return { sourceEpoch, ofOtherVms: () => inSlices(this.#host.clock, this.#usedByOthers(vm)) };
   }
 
   *#usedByOthers(vm: string): Work<readonly UsedVolume[]> {
     yield* this.#definitions.parseAll();
-    const { machine } = this.#parts.applied;
+    const { machine } = this.#dependencies.applied;
     const vms = new Set([
       ...machine.list().map((each) => each.vm),
       ...this.#definitions.all().keys(),
     ]);
     vms.delete(vm);
-    return (yield* mapEach(vms, (other) => this.#usedBy(other))).flat();
+    return (yield* mapEach(vms, (other) => this.#volumesUsedBy(other))).flat();
   }
 
   /** A VM that has not run under this release is known by its paths alone. */
-  #usedBy(vm: string): readonly UsedVolume[] {
-    const { self, applied } = this.#parts;
+  #volumesUsedBy(vm: string): readonly UsedVolume[] {
+    const { self, applied } = this.#dependencies;
     const { volumes = [], backing = [] } = this.#records.get(vm) ?? {};
     const images = applied.machine.histories.get(vm)?.images ?? [];
     const current = images.map(({ file, host }): UsedVolume => {
@@ -215,10 +217,12 @@ export class VolumeRegistry {
         (host ?? self) !== self && identity !== null && isIdentified(identity);
       return { vm, file, identity, isNamedHere: !isKnownElsewhere && !isCephImage(file) };
     });
-    const known = new Set(images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]));
+    const registeredFiles = new Set(
+      images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]),
+    );
     const definition = this.#definitions.get(vm);
     const unopened = (definition ? filesOf(definition.spec) : []).filter(
-      (file) => !known.has(file),
+      (file) => !registeredFiles.has(file),
     );
     return [
       ...current,
@@ -262,7 +266,7 @@ export class VolumeRegistry {
     const backing: BackingVolume[] = [];
     for (const image of images) backing.push(...(yield* this.#backingOf(image, recording)));
     const record = RECORDS.schema.parse({
-      host: this.#parts.self,
+      host: this.#dependencies.self,
       revision,
       volumes,
       backing,
@@ -302,17 +306,20 @@ export class VolumeRegistry {
     // Asking Ceph takes a process, and an open image keeps its id.
     if (isCeph && before && isIdentified(before.identity)) return before;
     if (before && (yield* isUnchanged(this.#host, before, localIds.get(file)))) return before;
-    const found = isCeph ? null : yield* findVolume(this.#host, file);
+    const volumeLookup = isCeph ? null : yield* findVolume(this.#host, file);
     const [volume] =
-      isCeph || before === undefined || needsRenewal(before.identity, found, localIds.get(file))
+      isCeph ||
+      before === undefined ||
+      needsRenewal(before.identity, volumeLookup, localIds.get(file))
         ? yield* identify(this.#host, [file], isShared ? 'log' : undefined)
         : [before];
     if (volume === undefined) return undefined;
     identified.set(file, volume);
     const isSame = (now: FoundVolume): boolean =>
-      recognise(volume.identity, now) === 'same' ||
+      compareVolumeIdentity(volume.identity, now) === 'same' ||
       (volume.identity.probe === null && hasSameInode(volume.identity, now.identity));
-    if (found && (volume !== before || isSame(found))) localIds.set(file, found.localId);
+    if (volumeLookup && (volume !== before || isSame(volumeLookup)))
+      localIds.set(file, volumeLookup.localId);
     return volume;
   }
 
@@ -331,23 +338,23 @@ export class VolumeRegistry {
   }
 
   #prune(): void {
-    const gone = [...this.#records.names()].filter((vm) => !this.#exists(vm));
-    for (const vm of gone.slice(0, PRUNED_AT_ONCE)) this.#records.put(vm, null, () => {});
+    const removedVms = [...this.#records.names()].filter((vm) => !this.#exists(vm));
+    for (const vm of removedVms.slice(0, PRUNED_AT_ONCE)) this.#records.put(vm, null, () => {});
   }
 
   /** The revision of the VM's history. Null if another host has owned the VM since this one. */
   #ownRevision(vm: string): number | null {
-    const history = this.#parts.applied.machine.histories.get(vm);
-    return history?.lastOwner === this.#parts.self ? history.revision : null;
+    const history = this.#dependencies.applied.machine.histories.get(vm);
+    return history?.lastOwner === this.#dependencies.self ? history.revision : null;
   }
 
   #exists(vm: string): boolean {
     const isDefined = this.#definitions.document(vm) !== undefined;
-    return isDefined || this.#parts.applied.machine.get(vm) !== null;
+    return isDefined || this.#dependencies.applied.machine.get(vm) !== null;
   }
 
   get #isPbft(): boolean {
-    return this.#parts.applied.machine.charter.era.engine === 'pbft';
+    return this.#dependencies.applied.machine.eraVoting.era.engine === 'pbft';
   }
 }
 

@@ -5,10 +5,10 @@
 import { z } from 'zod';
 import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema } from '../../hypervisors/vmm/volumes/schemas.ts';
-import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
 import type { DomainFile, FoundVolume, NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
-import { anotherTarget } from '../../protocols/volumes/overwrite.ts';
+import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 
@@ -69,9 +69,9 @@ export function* answerAboutTarget(
   for (const user of host.domainFiles?.() ?? []) {
     if (user.vm === except) continue;
     // One domain's failing storage must not hide the others.
-    const looked = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
-    if (!looked.ok) unreadable ??= { ...user, isUnreadable: true };
-    const found = looked.ok ? looked.value : null;
+    const lookup = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
+    if (!lookup.ok) unreadable ??= { ...user, isUnreadable: true };
+    const found = lookup.ok ? lookup.value : null;
     if (found === null) continue;
     const isSameHere = target.machine === host.machine && target.localId === found.localId;
     if (isSameHere || overlaps(found.identity, target.identity)) return user;
@@ -94,24 +94,24 @@ export function* refuseUsedTargets(
     refuseUnanswered(disk, to, identified.get(to));
     const { data: target } = targetSchema.safeParse(identified.get(to));
     if (target === undefined) continue;
-    for (const [host, said] of yield* ask(hosts, { userOf: target, except: vm })) {
-      refuseUnanswered(disk, host, said);
-      const { data: user } = userSchema.safeParse(said);
+    for (const [host, reply] of yield* ask(hosts, { userOf: target, except: vm })) {
+      refuseUnanswered(disk, host, reply);
+      const { data: user } = userSchema.safeParse(reply);
       if (user === undefined) continue;
       if (user.isUnreadable)
-        throw mayBeUsed(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
+        throw targetMayBeUsedError(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
       const what = `disk "${disk.name}" cannot be written to ${disk.target} on ${to}: "${user.vm}" has its disk ${user.file} there, as defined on ${host}`;
-      throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: anotherTarget(disk) });
+      throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: otherTargetHint(disk) });
     }
   }
 }
 
-function refuseUnanswered(disk: CopiedDisk, host: string, said: unknown): void {
-  if (said instanceof DwcpError && UNKNOWN.includes(said.code))
-    throw mayBeUsed(disk, host, said.message);
+function refuseUnanswered(disk: CopiedDisk, host: string, reply: unknown): void {
+  if (reply instanceof DwcpError && UNKNOWN.includes(reply.code))
+    throw targetMayBeUsedError(disk, host, reply.message);
 }
 
-function mayBeUsed(disk: CopiedDisk, host: string, why: string): DwcpError {
+function targetMayBeUsedError(disk: CopiedDisk, host: string, why: string): DwcpError {
   const what = `disk "${disk.name}" cannot be written to ${disk.target}: ${host} cannot tell whether one of its domains uses it: ${why}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Check the storage of ${host} and try again, or migrate to a new file without --overwrite: --disk ${disk.name}=PATH.`,

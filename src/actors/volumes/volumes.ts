@@ -1,6 +1,6 @@
 /** Everything that a node does with the identities of volumes, for every kind of VM. */
 
-import { readDiskTerms } from '../../hypervisors/vmm/disk-terms.ts';
+import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { forAllSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
 import { identify } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -8,24 +8,24 @@ import type { Guest, GuestDescription, MigrationRequestOptions } from '../../por
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeHost } from '../../ports/volumes.ts';
-import { refuseTooLargeFor } from '../../protocols/vmm/disks/terms.ts';
-import { wrongVolume } from '../../protocols/volumes/boot.ts';
+import { checkDiskSizesForPeer } from '../../protocols/vmm/disks/copied-disks.ts';
+import { wrongVolumeError } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import { type CallNews, callActor, tell, unanswered } from '../calls.ts';
-import type { ShelfParts } from '../consensus/shelf.ts';
+import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
+import type { ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
-import { linkDown } from '../link/errors.ts';
+import { linkDownError } from '../link/errors.ts';
 import type { PeerLinks } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
-import { answerPeer, type Compared, type Question, readAnswers } from './comparison.ts';
+import { answerPeer, type ComparedVolume, readAnswers, type VolumeQuery } from './comparison.ts';
 import {
   compareFlushed,
   describeWithVolumes,
   findShared,
+  parseUnprovenVolumes,
   type Route,
-  unprovenIn,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
@@ -43,7 +43,7 @@ const SAMPLE_WITHIN_US = 10_000_000;
 const ANSWER_WITHIN_MS = 5_000;
 const PEERS_ASKED_MAX = 8;
 
-export interface VolumesParts extends ShelfParts {
+export interface VolumesDependencies extends ShelfDependencies {
   readonly links: PeerLinks;
   readonly random: Random;
   readonly view: Pick<NodeView, 'links'>;
@@ -51,17 +51,17 @@ export interface VolumesParts extends ShelfParts {
 
 export class HostVolumes {
   readonly registry: VolumeRegistry;
-  readonly calls: ActorRef<CallNews>;
-  readonly #parts: VolumesParts;
+  readonly calls: ActorRef<CallsMessage>;
+  readonly #dependencies: VolumesDependencies;
   readonly #host: VolumeHost;
 
-  constructor(actors: ActorHost, host: VolumeHost, parts: VolumesParts) {
-    this.#parts = parts;
+  constructor(actors: ActorHost, host: VolumeHost, dependencies: VolumesDependencies) {
+    this.#dependencies = dependencies;
     this.#host = host;
-    this.registry = new VolumeRegistry(parts, host, (files) => this.#findShared(files));
+    this.registry = new VolumeRegistry(dependencies, host, (files) => this.#findShared(files));
     const actor = callActor({
-      send: (peer, body) => parts.links.send(peer, { from: VOLUMES, to: VOLUMES, body }),
-      serve: (said, done) => runSteps(host.clock, this.#answer(said), done),
+      send: (peer, body) => dependencies.links.send(peer, { from: VOLUMES, to: VOLUMES, body }),
+      serve: (payload, done) => runSteps(host.clock, this.#answer(payload), done),
     });
     this.calls = actors.spawn({ ...actor, name: VOLUMES });
   }
@@ -73,42 +73,42 @@ export class HostVolumes {
   /** `guest` must have `describe` and `images`. */
   describe(
     guest: Guest,
-    wishes: MigrationRequestOptions & { readonly to: string },
+    options: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
-    runSteps(this.#host.clock, this.#describe(guest, wishes), done);
+    runSteps(this.#host.clock, this.#describe(guest, options), done);
   }
 
   /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
   checkFrozen(to: string, launchJson: string, done: Completion<void>): void {
-    const unproven = unprovenIn(launchJson);
+    const unproven = parseUnprovenVolumes(launchJson);
     if (unproven.length === 0) return done(succeeded(undefined));
-    const late = (): DwcpError => {
+    const timeoutError = (): DwcpError => {
       const files = unproven.map(({ file }) => file).join(', ');
-      const what = `${this.#parts.self} and ${to} could not compare ${files} in time`;
+      const what = `${this.#dependencies.self} and ${to} could not compare ${files} in time`;
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
       return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
     };
     const comparing = compareFlushed(this.#route(to), unproven);
-    withinTime(this.#host.clock, SAMPLE_WITHIN_US, comparing, late, done);
+    withTimeout(this.#host.clock, SAMPLE_WITHIN_US, comparing, timeoutError, done);
   }
 
-  #answer(said: unknown): Steps<unknown> {
-    const { data: question } = targetQuestionSchema.safeParse(said);
-    return question ? answerAboutTarget(this.#host, question) : answerPeer(this.#host, said);
+  #answer(payload: unknown): Steps<unknown> {
+    const { data: question } = targetQuestionSchema.safeParse(payload);
+    return question ? answerAboutTarget(this.#host, question) : answerPeer(this.#host, payload);
   }
 
   *#describe(
     guest: Guest,
-    wishes: MigrationRequestOptions & { readonly to: string },
+    options: MigrationRequestOptions & { readonly to: string },
   ): Steps<GuestDescription> {
-    const { to } = wishes;
-    const description = yield* describeWithVolumes(this.#route(to), guest, wishes);
-    refuseTooLargeFor(to, this.#parts.links.featuresOf(to), description.disks ?? []);
-    if (!wishes.overwriteDisks) return description;
-    const { self, view } = this.#parts;
+    const { to } = options;
+    const description = yield* describeWithVolumes(this.#route(to), guest, options);
+    checkDiskSizesForPeer(to, this.#dependencies.links.featuresOf(to), description.disks ?? []);
+    if (!options.overwriteDisks) return description;
+    const { self, view } = this.#dependencies;
     const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };
-    const { copied } = readDiskTerms(description);
+    const { copied } = readDiskParameters(description);
     yield* refuseUsedTargets(this.#askHosts.bind(this), migration, copied);
     return description;
   }
@@ -117,26 +117,28 @@ export class HostVolumes {
     hosts: readonly string[],
     request: TargetQuestion,
   ): Steps<ReadonlyMap<string, unknown>> {
-    const { self, links } = this.#parts;
+    const { self, links } = this.#dependencies;
     const answers = new Map<string, unknown>();
     const ask = (peer: string, done: Completion<unknown>): void => {
       if (peer === self)
-        return withinTime(
+        return withTimeout(
           this.#host.clock,
           ANSWER_WITHIN_MS * 1000,
           this.#answer(request),
-          () => unanswered(self),
+          () => noAnswerError(self),
           done,
         );
       this.#callPeer(peer, request, ANSWER_WITHIN_MS, done);
     };
-    const able = hosts.filter((host) => host === self || links.featuresOf(host)?.includes(VOLUMES));
-    const note = (host: string, done: Completion<void>): void =>
-      ask(host, (said) => {
-        answers.set(host, said.ok ? said.value : said.error);
+    const capableHosts = hosts.filter(
+      (host) => host === self || links.featuresOf(host)?.includes(VOLUMES),
+    );
+    const collectAnswer = (host: string, done: Completion<void>): void =>
+      ask(host, (payload) => {
+        answers.set(host, payload.ok ? payload.value : payload.error);
         done(succeeded(undefined));
       });
-    yield* call<void>((done) => forAllSettled(able, note, done));
+    yield* call<void>((done) => forAllSettled(capableHosts, collectAnswer, done));
     return answers;
   }
 
@@ -144,22 +146,22 @@ export class HostVolumes {
   *#checkBoot(vm: string, spec: StoredSpec): Steps<void> {
     yield* this.registry.checkBoot(vm, spec);
     const unlogged = spec.kind === 'libvirt' ? this.registry.unlogged(vm, spec) : null;
-    const { self: host, links } = this.#parts;
+    const { self: host, links } = this.#dependencies;
     if (unlogged === null || !links.featuresOf(unlogged.home)?.includes(VOLUMES)) return;
     const { home, files } = unlogged;
     const volumes = yield* identify(this.#host, files, 'migration');
     if (volumes.length === 0) return;
-    const compared = yield* tryCall<readonly Compared[]>((done) =>
+    const compared = yield* tryCall<readonly ComparedVolume[]>((done) =>
       runSteps(this.#host.clock, this.#compare(home, volumes, ANSWER_WITHIN_MS), done),
     );
     const other = compared.ok && compared.value.find(({ verdict }) => verdict === 'different');
     if (!other) return;
     const what = `${other.file} on ${host} is not the volume that "${vm}" has on ${home}`;
-    throw wrongVolume({ vm, kind: 'libvirt', host }, what);
+    throw wrongVolumeError({ vm, kind: 'libvirt', host }, what);
   }
 
   *#findShared(files: readonly string[]): Steps<readonly string[]> {
-    const routes = [...this.#parts.view.links.keys()].map((peer) => this.#route(peer));
+    const routes = [...this.#dependencies.view.links.keys()].map((peer) => this.#route(peer));
     const proven: string[] = [];
     for (const route of routes.filter(({ isOlder }) => !isOlder).slice(0, PEERS_ASKED_MAX)) {
       const open = files.filter((file) => !proven.includes(file));
@@ -173,20 +175,26 @@ export class HostVolumes {
   }
 
   #route(to: string): Route {
-    const { self: from, links } = this.#parts;
+    const { self: from, links } = this.#dependencies;
     const isOlder = links.featuresOf(to)?.includes(VOLUMES) === false;
-    return { host: this.#host, from, to, isOlder, compare: (asked) => this.#compare(to, asked) };
+    return {
+      host: this.#host,
+      from,
+      to,
+      isOlder,
+      compare: (queries) => this.#compare(to, queries),
+    };
   }
 
   *#compare(
     peer: string,
-    request: readonly Question[],
+    request: readonly VolumeQuery[],
     timeoutMs?: number,
-  ): Steps<readonly Compared[]> {
+  ): Steps<readonly ComparedVolume[]> {
     if (request.length === 0) return [];
-    if (this.#parts.links.featuresOf(peer) === null) throw linkDown(peer);
-    const said = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
-    return readAnswers(request, said);
+    if (this.#dependencies.links.featuresOf(peer) === null) throw linkDownError(peer);
+    const payload = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
+    return readAnswers(request, payload);
   }
 
   #callPeer(
@@ -195,22 +203,22 @@ export class HostVolumes {
     timeoutMs: number | undefined,
     done: Completion<unknown>,
   ): void {
-    const id = randomHex(this.#parts.random, 8);
-    tell(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
+    const id = randomHex(this.#dependencies.random, 8);
+    tellOrFail(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
   }
 }
 
-function withinTime<T>(
+function withTimeout<T>(
   clock: Clock,
   limitUs: number,
   steps: Steps<T>,
-  late: () => DwcpError,
+  timeoutError: () => DwcpError,
   done: Completion<T>,
 ): void {
   let isLate = false;
   const timer = clock.setTimer(clock.nowUs() + limitUs, () => {
     isLate = true;
-    done(failed(late()));
+    done(failed(timeoutError()));
   });
   runSteps(clock, steps, (outcome) => {
     timer.cancel();

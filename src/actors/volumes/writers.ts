@@ -7,7 +7,7 @@ import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { shownName } from '../../protocols/vmm/disks/ceph-names.ts';
+import { displayName } from '../../protocols/vmm/disks/ceph-names.ts';
 import type { VolumeRecord } from '../../protocols/volumes/boot.ts';
 import { isIdentified, mayHold, overlaps } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -55,7 +55,7 @@ export function* refuseOtherWriter(
     ].find((other) => !(isShareable && other.isShareable));
     if (writer === undefined) continue;
     const what = `"${vm}" cannot start on ${self}: "${writer.vm}" on ${writer.owner} uses its disk ${file}`;
-    const hint = `Give each VM a disk of its own. "${writer.vm}" knows that one as ${shownName(writer.file)}.`;
+    const hint = `Give each VM a disk of its own. "${writer.vm}" knows that one as ${displayName(writer.file)}.`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
   }
 }
@@ -65,9 +65,9 @@ function writtenByOthers(
   { self, machine, records, definitions }: WritersLog,
   vm: string,
 ): readonly WrittenVolume[] {
-  const fenced = machine.get(vm)?.owner;
+  const fencedHost = machine.get(vm)?.owner;
   return machine.list().flatMap(({ vm: other, owner }) => {
-    if (other === vm || (owner === fenced && owner !== self)) return [];
+    if (other === vm || (owner === fencedHost && owner !== self)) return [];
     const { images = [], isSameRun } = machine.histories.get(other) ?? {};
     const spec = definitions.get(other)?.spec;
     const defined = spec ? definedDisks(spec) : [];

@@ -13,8 +13,8 @@ import { DwcpError } from '../../util/errors.ts';
 import type { Sendable } from './messages.ts';
 import { adminMethods } from './methods.ts';
 
-type Part = Sendable<admin.BackupPart>;
-type BackupCall = ServerWritableStream<object, Part>;
+type BackupPart = Sendable<admin.BackupPart>;
+type BackupCall = ServerWritableStream<object, BackupPart>;
 type RestoreCall = ServerReadableStream<admin.BackupPart, object>;
 
 const PART_BYTES = 256 << 10;
@@ -33,7 +33,10 @@ export async function answerRestore(
   return { json: JSON.stringify(await recovery.restore(await receive(call))) };
 }
 
-async function* messagesOf(parts: readonly string[], summaryJson: string): AsyncGenerator<Part> {
+async function* messagesOf(
+  parts: readonly string[],
+  summaryJson: string,
+): AsyncGenerator<BackupPart> {
   let text = '';
   for (const part of parts) {
     text += part;

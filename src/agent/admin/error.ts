@@ -22,14 +22,14 @@ export function toGrpcFailure(error: unknown): GrpcFailure {
   if (!(error instanceof DwcpError)) {
     return {
       code: status.INTERNAL,
-      details: shortened(String(error), DETAILS_BYTES_MAX),
+      details: truncateText(String(error), DETAILS_BYTES_MAX),
       metadata,
     };
   }
-  const message = shortened(error.message, MESSAGE_BYTES_MAX);
-  const hint = error.hint && shortened(error.hint, HINT_BYTES_MAX);
+  const message = truncateText(error.message, MESSAGE_BYTES_MAX);
+  const hint = error.hint && truncateText(error.hint, HINT_BYTES_MAX);
   metadata.set(KEY, Buffer.from(JSON.stringify({ code: error.code, message, hint })));
-  const details = shortened(message, DETAILS_BYTES_MAX);
+  const details = truncateText(message, DETAILS_BYTES_MAX);
   return { code: status.FAILED_PRECONDITION, details, metadata };
 }
 
@@ -37,10 +37,15 @@ export function toGrpcFailure(error: unknown): GrpcFailure {
  * Cuts out the middle of a text until its JSON encoding fits. The end is kept because it often
  * states the cause.
  */
-function shortened(text: string, bytesMax: number): string {
+function truncateText(text: string, bytesMax: number): string {
   let short = text;
-  for (let kept = bytesMax >> 1; Buffer.byteLength(JSON.stringify(short)) > bytesMax; kept >>= 1) {
-    if (2 * kept < text.length) short = `${text.slice(0, kept)} [...] ${text.slice(-kept)}`;
+  for (
+    let keptLength = bytesMax >> 1;
+    Buffer.byteLength(JSON.stringify(short)) > bytesMax;
+    keptLength >>= 1
+  ) {
+    if (2 * keptLength < text.length)
+      short = `${text.slice(0, keptLength)} [...] ${text.slice(-keptLength)}`;
   }
   // Cutting may split a surrogate pair, which gRPC cannot encode. Converting to UTF-8 and back
   // replaces the stray half.

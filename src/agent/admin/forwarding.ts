@@ -7,7 +7,7 @@ import { Subject } from 'rxjs';
 import { z } from 'zod';
 import type { admin } from '#wire';
 import { adminChannels } from '../../actors/assembly/admin-channel.ts';
-import { checked } from '../../actors/schemas.ts';
+import { validate } from '../../actors/schemas.ts';
 import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
@@ -78,7 +78,7 @@ export class Migrations {
 
   async check(request: admin.MigrateRequest, operator: string): Promise<Sendable<admin.MoveCheck>> {
     const source = this.#sourceOfVm(request.guest);
-    if (source !== null) return this.#ask(source, 'checkMove', request, operator);
+    if (source !== null) return this.#forwardCall(source, 'checkMove', request, operator);
     return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
   }
 
@@ -87,19 +87,21 @@ export class Migrations {
     const isHere = this.#node.migrations().some((each) => each.migrationId === migrationId);
     const source = isHere ? null : await this.#sourceOfMigration(migrationId);
     if (source === null) return this.#node.cancel(migrationId);
-    await this.#ask(source, 'cancel', { migrationId }, operator);
+    await this.#forwardCall(source, 'cancel', { migrationId }, operator);
   }
 
   async limit(migrationId: string, bytesPerSec: number, operator: string): Promise<void> {
     const source = await this.#sourceOfMigration(migrationId);
     if (source === null) return this.#node.setMigrationBandwidth(migrationId, bytesPerSec);
-    await this.#ask(source, 'limitMigration', { migrationId, bytesPerSec }, operator);
+    await this.#forwardCall(source, 'limitMigration', { migrationId, bytesPerSec }, operator);
   }
 
   /** The VMs that `host` has a process of. */
   async guestsOf(host: string): Promise<readonly GuestStatus[]> {
     if (host === this.#node.id) return this.#node.guests();
-    return (await this.#ask(host, 'listGuests', {}, this.#node.id)).guests.map(guestFromWire);
+    return (await this.#forwardCall(host, 'listGuests', {}, this.#node.id)).guests.map(
+      guestFromWire,
+    );
   }
 
   /** Whether agents take each other's requests. Older releases do not. */
@@ -155,7 +157,7 @@ export class Migrations {
     return { progress$, done: follow() };
   }
 
-  async #ask<M extends Unary>(
+  async #forwardCall<M extends Unary>(
     host: string,
     method: M,
     request: Sendable<Request<M>>,
@@ -171,20 +173,22 @@ export class Migrations {
     // A large cluster opens links on demand, which asking all hosts does.
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
     if (!hasLink && method !== 'listGuests') await node.placement.moves();
-    const said = { method, message: encoded(request), operator };
-    const answer = await adminChannels.get(node)?.call(host, said);
+    const payload = { method, message: toBoundedBase64(request), operator };
+    const answer = await adminChannels.get(node)?.call(host, payload);
     const hint = `Run the command on ${host}.`;
-    return Buffer.from(checked(message, answer, `the answer of ${host}`, hint), 'base64');
+    return Buffer.from(validate(message, answer, `the answer of ${host}`, hint), 'base64');
   }
 
-  async #serve(said: unknown): Promise<string> {
-    const request = checked(requestSchema, said, 'a forwarded request', 'Update all agents.');
+  async #serve(payload: unknown): Promise<string> {
+    const request = validate(requestSchema, payload, 'a forwarded request', 'Update all agents.');
     const { method, operator } = request;
     if (method !== 'listGuests' && !this.#forwards) {
       const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
     }
-    return encoded(await this.#answer(method, Buffer.from(request.message, 'base64'), operator));
+    return toBoundedBase64(
+      await this.#answer(method, Buffer.from(request.message, 'base64'), operator),
+    );
   }
 
   async #answer(method: Method, request: Buffer, operator: string): Promise<Uint8Array> {
@@ -193,8 +197,11 @@ export class Migrations {
       case 'listGuests':
         return adminMethods.listGuests.responseSerialize({ guests: node.guests() });
       case 'checkMove': {
-        const asked = adminMethods.checkMove.requestDeserialize(request);
-        const check = await node.checkMove(asked.guest, migrateOptionsFromWire(asked));
+        const migrateRequest = adminMethods.checkMove.requestDeserialize(request);
+        const check = await node.checkMove(
+          migrateRequest.guest,
+          migrateOptionsFromWire(migrateRequest),
+        );
         return adminMethods.checkMove.responseSerialize(check);
       }
       case 'cancel':
@@ -211,14 +218,14 @@ export class Migrations {
           adminMethods.migrate.requestDeserialize(request),
           operator,
         );
-        return this.#keep(session.id, session);
+        return this.#trackMigration(session.id, session);
       }
       case 'cutover': {
         const { migrationId } = adminMethods.cutover.requestDeserialize(request);
-        return this.#keep(`${migrationId} cutover`, followCutover(node, migrationId));
+        return this.#trackMigration(`${migrationId} cutover`, followCutover(node, migrationId));
       }
       case 'follow': {
-        const event = this.#followed.get(request.toString()) ?? lostSight(node.id);
+        const event = this.#followed.get(request.toString()) ?? agentRestartedError(node.id);
         if (event instanceof Error) throw event;
         return adminMethods.migrate.responseSerialize(event);
       }
@@ -226,24 +233,26 @@ export class Migrations {
   }
 
   /** Keeps the latest event of the migration for `follow`, and returns its key. */
-  #keep(key: string, { progress$, done }: FollowedMigration): Buffer {
+  #trackMigration(key: string, { progress$, done }: FollowedMigration): Buffer {
     const [oldest = ''] = this.#followed.keys();
     if (this.#followed.size >= FOLLOWED_MAX) this.#followed.delete(oldest);
     this.#followed.set(key, {});
-    const note = (event: Event | Error): void => {
+    const recordEvent = (event: Event | Error): void => {
       if (this.#followed.has(key)) this.#followed.set(key, event);
     };
     const following = progress$.subscribe({
-      next: (progress) => note({ progress: progressToWire(progress) }),
+      next: (progress) => recordEvent({ progress: progressToWire(progress) }),
       // `done` has the same error.
       error: () => {},
     });
-    done.finally(() => following.unsubscribe()).then((receipt) => note({ receipt }), note);
+    done
+      .finally(() => following.unsubscribe())
+      .then((receipt) => recordEvent({ receipt }), recordEvent);
     return Buffer.from(key);
   }
 }
 
-function encoded(bytes: Uint8Array): string {
+function toBoundedBase64(bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString('base64');
   if (text.length <= MESSAGE_CHARS_MAX) return text;
   throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
@@ -251,7 +260,7 @@ function encoded(bytes: Uint8Array): string {
   });
 }
 
-function lostSight(host: string): DwcpError {
+function agentRestartedError(host: string): DwcpError {
   const what = `the agent of "${host}" restarted during the migration, which may still go on`;
   return new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, {
     hint: 'See its state with: dwcp moves',

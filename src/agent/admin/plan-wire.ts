@@ -1,6 +1,6 @@
 /** Converts placement plans between the node's types and the admin service's messages. */
 import { type admin, dwcp } from '#wire';
-import { groupMoveSchema } from '../../actors/placement/schemas.ts';
+import { clusterMigrationSchema } from '../../actors/placement/schemas.ts';
 import type {
   GroupMoves,
   HostRefusal,
@@ -22,8 +22,8 @@ export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): Pla
   return narrowed({ type, subject, ...Object.fromEntries(given) });
 }
 
-export function movesFromWire({ moves, silent }: admin.Moves): GroupMoves {
-  return { moves: moves.map((move) => groupMoveSchema.parse(move)), silent };
+export function migrationsFromWire({ moves: migrations, silent }: admin.Moves): GroupMoves {
+  return { moves: migrations.map((migration) => clusterMigrationSchema.parse(migration)), silent };
 }
 
 /** An empty string gives null, which removes the VM's rules. The node validates the rules. */
@@ -71,12 +71,12 @@ export function planFromWire(wire: admin.Plan): Plan {
   return narrowed({
     ...omitEmpty(emptyAsNull(wire, 'operator'), 'isOptimal', 'isHolding', 'isCutOver'),
     goal: goalFromWire(wire.goal ?? blank(dwcp.AdminPlanGoal)),
-    moves: wire.moves.map(moveFromWire),
+    moves: wire.moves.map(plannedMigrationFromWire),
     stays: wire.stays.map((stay) => ({ ...stay, refusals: stay.refusals.map(refusalFromWire) })),
   });
 }
 
-function moveFromWire({ hold, ...wire }: admin.PlannedMove): PlannedMove {
+function plannedMigrationFromWire({ hold, ...wire }: admin.PlannedMove): PlannedMove {
   return narrowed({
     ...omitEmpty(wire, 'estimate', 'warnings', 'retries'),
     problem: problemFromWire(wire.problem),

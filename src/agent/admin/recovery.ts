@@ -8,7 +8,7 @@ import { forgetCluster } from '../../storage/forget-cluster.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 
 export type RecoveryOrder =
   | { readonly type: 'recover'; readonly isDryRun: boolean }
@@ -55,7 +55,7 @@ export async function answerRecovery(
     case 'addWitness':
       return node.recovery.addWitness(order.host);
     case 'rejoin':
-      if (!node.group().cluster?.problem || rejoin === undefined) throw stillMember(node.id);
+      if (!node.group().cluster?.problem || rejoin === undefined) throw stillMemberError(node.id);
       rejoin();
       return null;
     default:
@@ -70,14 +70,14 @@ export async function prepareRejoin(dataDir: string): Promise<void> {
   const lock = await lockDataDirectory(dataDir);
   const disk = new NodeDisk(dataDir);
   try {
-    await promised<void>((done) => forgetCluster(disk, REJOIN_KEY, done));
+    await toPromise<void>((done) => forgetCluster(disk, REJOIN_KEY, done));
   } finally {
     await new Promise<void>((resolve) => disk.close(() => resolve()));
     await lock.release();
   }
 }
 
-function stillMember(host: string): DwcpError {
+function stillMemberError(host: string): DwcpError {
   const what = `"${host}" need not rejoin: its agent runs, and no cluster has refused it`;
   return new DwcpError('ERR_DWCP_CONFIG', what, {
     hint: 'See "dwcp status". If the quorum is permanently lost: dwcp group recover --dry-run. To discard the log of this host anyway, stop its agent and repeat the command.',

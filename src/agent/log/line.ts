@@ -2,13 +2,17 @@
 import { levels } from 'pino';
 
 /** Fields that are not listed in the parentheses after a sentence. */
-const UNLISTED: ReadonlySet<string> = new Set(['level', 'time', 'pid', 'hostname', 'node']);
+const HIDDEN_FIELDS: ReadonlySet<string> = new Set(['level', 'time', 'pid', 'hostname', 'node']);
 /** syslog's priority for each of pino's levels. */
 const PRIORITIES: Readonly<Record<string, number>> = { fatal: 2, error: 3, warn: 4, info: 6 };
 const DEBUG = 7;
 /** journald splits a line at 48 KiB, and would read a priority at the start of the rest. */
 const JOURNAL_LENGTH_MAX = 12_000;
-const WORDS: Readonly<Record<string, string>> = { warn: 'warning', fatal: 'FATAL', error: 'ERROR' };
+const LEVEL_LABELS: Readonly<Record<string, string>> = {
+  warn: 'warning',
+  fatal: 'FATAL',
+  error: 'ERROR',
+};
 
 interface LoggedError {
   readonly code?: unknown;
@@ -22,14 +26,14 @@ export function logLineForPeople(line: string): string {
   const record = parse(line);
   if (record === null) return printable(line);
   const level = levelOf(record);
-  const words = [
+  const segments = [
     new Date(Number(record['time'])).toTimeString().slice(0, 8),
-    ...(level === 'info' ? [] : [WORDS[level] ?? level]),
-    `${plain(record['node'])}:`,
+    ...(level === 'info' ? [] : [LEVEL_LABELS[level] ?? level]),
+    `${formatValue(record['node'])}:`,
     sentenceOf(record),
   ];
   // Only the first line of a record starts at the margin, so that no text can pose as a record.
-  return printable(words.join(' ')).replace(/\n(?! )/g, '\n  ');
+  return printable(segments.join(' ')).replace(/\n(?! )/g, '\n  ');
 }
 
 /** Exactly one line. journald takes off the priority at its start, and adds the time and the host. */
@@ -51,14 +55,14 @@ function levelOf(record: Record<string, unknown>): string {
 
 function sentenceOf({ vm, msg, err, hint, ...rest }: Record<string, unknown>): string {
   const facts = Object.entries(rest)
-    .filter(([name, value]) => !UNLISTED.has(name) && value !== null)
-    .map(([name, value]) => `${name} ${plain(value)}`);
+    .filter(([name, value]) => !HIDDEN_FIELDS.has(name) && value !== null)
+    .map(([name, value]) => `${name} ${formatValue(value)}`);
   return [
-    vm ? `VM "${plain(vm)}": ` : '',
-    plain(msg ?? ''),
+    vm ? `VM "${formatValue(vm)}": ` : '',
+    formatValue(msg ?? ''),
     facts.length === 0 ? '' : ` (${facts.join(', ')})`,
     err ? describeError(err) : '',
-    hint ? `\n  ${plain(hint)}` : '',
+    hint ? `\n  ${formatValue(hint)}` : '',
   ].join('');
 }
 
@@ -73,13 +77,13 @@ function parse(line: string): Record<string, unknown> | null {
 
 /** A coded error is shown with its hint. Any other error is shown with its stack. */
 function describeError({ code, message, hint, stack }: LoggedError): string {
-  if (typeof code !== 'string') return `: ${plain(stack ?? message)}`;
-  return `: ${code}: ${plain(message)}${hint ? `\n  ${plain(hint)}` : ''}`;
+  if (typeof code !== 'string') return `: ${formatValue(stack ?? message)}`;
+  return `: ${code}: ${formatValue(message)}${hint ? `\n  ${formatValue(hint)}` : ''}`;
 }
 
-function plain(value: unknown): string {
+function formatValue(value: unknown): string {
   if (typeof value === 'string') return value;
-  if (Array.isArray(value)) return value.map(plain).join(' ');
+  if (Array.isArray(value)) return value.map(formatValue).join(' ');
   return JSON.stringify(value) ?? '';
 }
 

@@ -13,11 +13,11 @@ export async function answerRollout(
   orderJson: string,
   operator: string,
 ): Promise<{ flagsJson: string }> {
-  if (orderJson !== '') await flags.order(orderIn(orderJson), operator);
+  if (orderJson !== '') await flags.order(parseOrder(orderJson), operator);
   return { flagsJson: JSON.stringify(flags.list()) };
 }
 
-function orderIn(json: string): RolloutOrder {
+function parseOrder(json: string): RolloutOrder {
   try {
     return JSON.parse(json) as RolloutOrder;
   } catch (cause) {

@@ -9,8 +9,8 @@ import type { DwcpNode, MigrationStatus } from '../../api.ts';
 import { Baseline } from './baseline.ts';
 
 /** For each signal, 1 if higher values are worse and -1 if lower values are worse. */
-const WORSE = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
-type Signal = keyof typeof WORSE;
+const WORSE_DIRECTION = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
+type Signal = keyof typeof WORSE_DIRECTION;
 type Sample = readonly [Signal, number];
 
 const LINK_SAMPLE_MS = 5000;
@@ -27,8 +27,8 @@ class PeerSignals {
     stopped_ms: new Baseline(),
     link_bytes_per_second: new Baseline(),
   };
-  #heardMs = Number.NEGATIVE_INFINITY;
-  #since = { atMs: 0, bytes: 0 };
+  #lastProgressMs = Number.NEGATIVE_INFINITY;
+  #lastSample = { atMs: 0, bytes: 0 };
 
   /**
    * The link rate is sampled only over intervals in which a migration was copying the whole time.
@@ -45,14 +45,14 @@ class PeerSignals {
       ];
     }
     if (phase !== 'precopy' || hold?.isHolding) return [];
-    const wasIdle = nowMs - this.#heardMs > IDLE_MS;
-    this.#heardMs = nowMs;
-    const { atMs, bytes } = this.#since;
+    const wasIdle = nowMs - this.#lastProgressMs > IDLE_MS;
+    this.#lastProgressMs = nowMs;
+    const { atMs, bytes } = this.#lastSample;
     if (!wasIdle && nowMs - atMs < LINK_SAMPLE_MS) return [];
-    this.#since = { atMs: nowMs, bytes: sentBytes() };
+    this.#lastSample = { atMs: nowMs, bytes: sentBytes() };
     return wasIdle
       ? []
-      : [['link_bytes_per_second', (1000 * (this.#since.bytes - bytes)) / (nowMs - atMs)]];
+      : [['link_bytes_per_second', (1000 * (this.#lastSample.bytes - bytes)) / (nowMs - atMs)]];
   }
 }
 
@@ -76,7 +76,7 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
       // sample is 1.
       anomalies.inc({ peer, signal, direction: 'worse' }, 0);
       if (outlier === null) continue;
-      const direction = outlier.score * WORSE[signal] > 0 ? 'worse' : 'better';
+      const direction = outlier.score * WORSE_DIRECTION[signal] > 0 ? 'worse' : 'better';
       anomalies.inc({ peer, signal, direction });
       logger?.info({ peer, signal, migrationId, ...outlier }, `far ${direction} than usual`);
     }

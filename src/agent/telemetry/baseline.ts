@@ -28,16 +28,16 @@ export interface Outlier {
 }
 
 export class Baseline {
-  #logs: readonly number[] = [];
+  #logarithms: readonly number[] = [];
 
   /**
    * Records `value`, and returns an outlier if it is far from the earlier values. Values below 1
    * count as 1.
    */
   add(value: number): Outlier | null {
-    const before = this.#logs;
+    const before = this.#logarithms;
     const log = Math.log(Math.max(1, value));
-    this.#logs = [...before, log].slice(-VALUES_KEPT);
+    this.#logarithms = [...before, log].slice(-VALUES_KEPT);
     if (before.length < VALUES_MIN) return null;
     const middle = median(before);
     const deviation = NORMAL_SCALE * median(before.map((each) => Math.abs(each - middle)));

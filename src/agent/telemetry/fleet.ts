@@ -33,8 +33,8 @@ export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMe
     help: 'Age of the oldest resource report of a live host.',
     registers,
     collect() {
-      const living = node.groupMembers().filter(({ health }) => health !== 'dead');
-      this.set(Math.max(0, ...living.map(({ record }) => record?.ageMs ?? 0)) / 1000);
+      const liveMembers = node.groupMembers().filter(({ health }) => health !== 'dead');
+      this.set(Math.max(0, ...liveMembers.map(({ record }) => record?.ageMs ?? 0)) / 1000);
     },
   });
 }

@@ -11,7 +11,7 @@ const ANSWER_WITHIN_MS = 2000;
 /** Beyond this many buffered spans, the oldest are dropped. */
 const WAITING_MAX = 2048;
 /** The only HTTP statuses that OTLP defines as retryable. */
-const RETRIED: ReadonlySet<number> = new Set([429, 502, 503, 504]);
+const RETRYABLE_STATUSES: ReadonlySet<number> = new Set([429, 502, 503, 504]);
 const KIND_INTERNAL = 1;
 const STATUS_ERROR = 2;
 
@@ -19,7 +19,7 @@ export class TraceExport {
   readonly #host: string;
   readonly #url: URL;
   readonly #logger: Logger | undefined;
-  readonly #leave: () => void;
+  readonly #unsubscribe: () => void;
   #waiting: readonly Span[] = [];
   #sending: Promise<void> | null = null;
   #isFailing = false;
@@ -33,11 +33,11 @@ export class TraceExport {
     const spans = new MigrationSpans();
     const subscription = node.events$.subscribe((event) => {
       if (event.type !== 'migration') return;
-      const ended = spans.see(event.status, Date.now());
+      const ended = spans.recordStatus(event.status, Date.now());
       if (ended.length > 0) this.#waiting = [...this.#waiting, ...ended].slice(-WAITING_MAX);
     });
     const timer = setInterval(() => this.flush(), SEND_EVERY_MS).unref();
-    this.#leave = () => {
+    this.#unsubscribe = () => {
       clearInterval(timer);
       subscription.unsubscribe();
     };
@@ -52,7 +52,7 @@ export class TraceExport {
   }
 
   async close(): Promise<void> {
-    this.#leave();
+    this.#unsubscribe();
     await this.#sending;
     await this.flush();
   }
@@ -83,7 +83,7 @@ async function post(
       signal: AbortSignal.timeout(ANSWER_WITHIN_MS),
     });
     await body?.cancel();
-    return { problem: ok ? null : `HTTP ${status}`, isRetried: RETRIED.has(status) };
+    return { problem: ok ? null : `HTTP ${status}`, isRetried: RETRYABLE_STATUSES.has(status) };
   } catch (error) {
     return { problem: String((error as Error).cause ?? error), isRetried: true };
   }

@@ -28,9 +28,9 @@ export function addPlacementSeries(
     'Migrations of running plans.',
     ['plan', 'state'],
     (series) => {
-      for (const { id, state, moves } of placement.plans()) {
+      for (const { id, state, moves: migrations } of placement.plans()) {
         if (state === 'proposed' || state === 'ended') continue;
-        for (const move of moves) series.inc({ plan: id, state: move.state });
+        for (const migration of migrations) series.inc({ plan: id, state: migration.state });
       }
     },
   );
@@ -41,9 +41,9 @@ export function addPlacementSeries(
     ['plan', 'goal'],
     (series) => {
       const ended = placement.plans().filter(({ state }) => state === 'ended');
-      for (const { id, goal, moves, stays } of ended.slice(-ENDED_PLANS_MAX)) {
-        const left = [...moves.filter(({ state }) => state === 'failed'), ...stays];
-        series.set({ plan: id, goal: goal.type }, new Set(left.map(({ vm }) => vm)).size);
+      for (const { id, goal, moves: migrations, stays } of ended.slice(-ENDED_PLANS_MAX)) {
+        const unmovedVms = [...migrations.filter(({ state }) => state === 'failed'), ...stays];
+        series.set({ plan: id, goal: goal.type }, new Set(unmovedVms.map(({ vm }) => vm)).size);
       }
     },
   );

@@ -8,7 +8,7 @@ import type { MigrationStatus } from '../../api.ts';
 
 /** More than the number of migrations that can be queued or running at once. */
 const REMEMBERED_MAX = 4096;
-const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
+const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled']);
 
 export interface Span {
   /**
@@ -35,16 +35,16 @@ export class MigrationSpans {
   /**
    * A finished migration stays in the map as null, because its final status may be reported twice.
    */
-  readonly #moves = new Map<string, OpenMigration | null>();
+  readonly #migrations = new Map<string, OpenMigration | null>();
 
   /** Records a status update, and returns the spans that it ends. */
-  see(status: MigrationStatus, nowMs: number): readonly Span[] {
+  recordStatus(status: MigrationStatus, nowMs: number): readonly Span[] {
     const { migrationId, side, phase } = status;
     const stage = stageOf(status);
-    const open = this.#moves.get(migrationId);
+    const open = this.#migrations.get(migrationId);
     if (open === null || open?.stage === stage) return [];
     const startMs = open?.startMs ?? nowMs;
-    const isEnd = ENDED.has(phase);
+    const isEnd = FINAL_PHASES.has(phase);
     this.#remember(migrationId, isEnd ? null : { startMs, stage, stageStartMs: nowMs });
     const whole: Span = {
       traceId: migrationId.padStart(32, '0'),
@@ -59,10 +59,10 @@ export class MigrationSpans {
     return [...(open === undefined ? [] : [stageSpan(whole, open)]), ...(isEnd ? [whole] : [])];
   }
 
-  #remember(migrationId: string, move: OpenMigration | null): void {
-    this.#moves.set(migrationId, move);
-    const [oldest = ''] = this.#moves.keys();
-    if (this.#moves.size > REMEMBERED_MAX) this.#moves.delete(oldest);
+  #remember(migrationId: string, migration: OpenMigration | null): void {
+    this.#migrations.set(migrationId, migration);
+    const [oldest = ''] = this.#migrations.keys();
+    if (this.#migrations.size > REMEMBERED_MAX) this.#migrations.delete(oldest);
   }
 }
 

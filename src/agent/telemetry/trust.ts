@@ -10,41 +10,45 @@ import { faultyMax } from '../../protocols/consensus/quorum.ts';
 import { gauge } from './gauge.ts';
 
 export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
-  const ofGroup = (name: string, help: string, value: (group: GroupView) => number) =>
+  const groupGauge = (name: string, help: string, value: (group: GroupView) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
-  ofGroup(
+  groupGauge(
     'dwcp_group_stuck',
     '1 if every voter has been PBFT primary and none made progress.',
     ({ problem }) => (problem?.includes(GROUP_IS_STUCK) ? 1 : 0),
   );
-  ofGroup(
+  groupGauge(
     'dwcp_group_tolerated_liars',
     'Byzantine voters that the cluster tolerates; 0 under Raft.',
     (group) => (group.consensus?.engine === 'pbft' ? faultyMax(group.voters.length) : 0),
   );
-  ofGroup('dwcp_group_convicted_voters', 'Voters that provably lied.', ({ voters, consensus }) => {
-    const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
-    return convicted.filter(({ host }) => voters.includes(host)).length;
-  });
-  ofGroup(
+  groupGauge(
+    'dwcp_group_convicted_voters',
+    'Voters that provably lied.',
+    ({ voters, consensus }) => {
+      const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
+      return convicted.filter(({ host }) => voters.includes(host)).length;
+    },
+  );
+  groupGauge(
     'dwcp_group_upgraded',
     '1 once the cluster uses data format 3 and has an identity.',
     ({ cluster }) => Number(Boolean(cluster?.identity)),
   );
-  ofGroup(
+  groupGauge(
     'dwcp_group_state_mismatches',
     'Hosts whose replicated state differs from that of this host.',
     ({ cluster }) => cluster?.disagreeing.length ?? 0,
   );
-  ofGroup(
+  groupGauge(
     'dwcp_group_outvoted',
     "1 if this host's state differs from that of most voters.",
     ({ cluster }) => Number(cluster?.isOutvoted === true),
   );
-  const perHost = (name: string, help: string, value: (repute: HostRepute) => number) =>
+  const perHost = (name: string, help: string, value: (reputation: HostRepute) => number) =>
     gauge(registry, name, help, ['host'], (series) => {
-      for (const repute of node.group().consensus?.reputes ?? []) {
-        series.set({ host: repute.host }, value(repute));
+      for (const reputation of node.group().consensus?.reputes ?? []) {
+        series.set({ host: reputation.host }, value(reputation));
       }
     });
   perHost('dwcp_host_convicted', '1 for a host that provably lied.', ({ convictedOf }) =>

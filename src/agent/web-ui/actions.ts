@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 export const PAGE_ACTIONS = ['move', 'cancel', 'evacuate'] as const;
 export type PageAction = (typeof PAGE_ACTIONS)[number];
 
-export type Wish =
+export type Action =
   | { readonly type: 'move'; readonly vm: string; readonly to: string }
   /** Proposes a plan to evacuate the host. No VM migrates until a `runPlan` request follows. */
   | { readonly type: 'evacuate'; readonly host: string }
@@ -19,7 +19,7 @@ export type Wish =
     };
 
 /** The permission that each web UI request needs in the `page.actions` setting. */
-export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
+export const REQUIRED_PERMISSIONS: Readonly<Record<Action['type'], PageAction>> = {
   move: 'move',
   cancel: 'cancel',
   cutover: 'move',
@@ -29,7 +29,7 @@ export const NEEDS: Readonly<Record<Wish['type'], PageAction>> = {
   stopPlan: 'evacuate',
 };
 
-const wishes = z.discriminatedUnion('type', [
+const actionSchema = z.discriminatedUnion('type', [
   z.strictObject({ type: z.literal('move'), vm: z.string(), to: z.string() }),
   z.strictObject({ type: z.literal('evacuate'), host: z.string() }),
   z.strictObject({
@@ -38,9 +38,9 @@ const wishes = z.discriminatedUnion('type', [
   }),
 ]);
 
-export function parseWish(json: string): Wish {
+export function parseAction(json: string): Action {
   try {
-    return wishes.parse(JSON.parse(json));
+    return actionSchema.parse(JSON.parse(json));
   } catch (cause) {
     const hint = 'Send JSON such as {"type":"move","vm":"vm1","to":"host-b"}.';
     throw new DwcpError(
@@ -52,24 +52,24 @@ export function parseWish(json: string): Wish {
 }
 
 /** Resolves with the plan, or with the id of the migration. */
-export async function perform(node: DwcpNode, wish: Wish, operator: string): Promise<object> {
-  switch (wish.type) {
+export async function perform(node: DwcpNode, action: Action, operator: string): Promise<object> {
+  switch (action.type) {
     case 'move':
-      return begun(node, wish.vm, wish.to, operator);
+      return startMigration(node, action.vm, action.to, operator);
     case 'cancel':
-      await node.cancel(wish.id);
-      return { id: wish.id };
+      await node.cancel(action.id);
+      return { id: action.id };
     case 'cutover':
-      await node.cutover(wish.id);
-      return { id: wish.id };
+      await node.cutover(action.id);
+      return { id: action.id };
     case 'evacuate':
-      return node.placement.propose({ type: 'evacuate', subject: wish.host });
+      return node.placement.propose({ type: 'evacuate', subject: action.host });
     case 'runPlan':
-      return node.placement.run(wish.id, operator);
+      return node.placement.run(action.id, operator);
     case 'cutoverPlan':
-      return node.placement.cutover(wish.id);
+      return node.placement.cutover(action.id);
     case 'stopPlan':
-      return node.placement.stop(wish.id);
+      return node.placement.stop(action.id);
   }
 }
 
@@ -77,7 +77,7 @@ export async function perform(node: DwcpNode, wish: Wish, operator: string): Pro
  * Starts a migration and waits for its first progress report. A migration that is refused at once
  * never appears in the web UI, so its error must be returned here.
  */
-function begun(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
+function startMigration(node: DwcpNode, vm: string, to: string, operator: string): Promise<object> {
   const { id, progress$, done } = node.migrate(vm, { to });
   node.placement.attribute(id, operator);
   return new Promise((resolve, reject) => {

@@ -15,19 +15,21 @@ export interface PageFile {
 
 const TYPES = { html: 'text/html', js: 'text/javascript', css: 'text/css' } as const;
 /** The path is relative to dist/src/agent/web-ui, because the compiler does not copy static files. */
-const OWN = fileURLToPath(new URL('../../../../src/agent/web-ui/static/', import.meta.url));
+const STATIC_DIRECTORY = fileURLToPath(
+  new URL('../../../../src/agent/web-ui/static/', import.meta.url),
+);
 
 /** The gzipped files, keyed by URL path. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const packageFile = (name: string, file: string): string =>
     join(dirname(createRequire(import.meta.url).resolve(name)), file);
   const files: Readonly<Record<string, string>> = {
-    '/page/index.html': join(OWN, 'index.html'),
-    '/page/page.css': join(OWN, 'page.css'),
+    '/page/index.html': join(STATIC_DIRECTORY, 'index.html'),
+    '/page/page.css': join(STATIC_DIRECTORY, 'page.css'),
     ...Object.fromEntries(
       ['page', 'views', 'overview', 'hosts', 'steering', 'table', 'chart', 'format'].map((name) => [
         `/page/${name}.js`,
-        join(OWN, `${name}.js`),
+        join(STATIC_DIRECTORY, `${name}.js`),
       ]),
     ),
     '/page/preact.js': packageFile('preact', 'preact.mjs'),

@@ -5,7 +5,12 @@ import type { DwcpNode } from '../../api.ts';
 
 const EVERY_MS = 5000;
 const SAMPLES_MAX = 720;
-const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
+const FINAL_STATES: ReadonlySet<string> = new Set([
+  'completed',
+  'failed',
+  'cancelled',
+  'outcomeUnknown',
+]);
 
 /** Columns of equal length, in the layout that the chart library expects. */
 export interface HistoryColumns {
@@ -36,11 +41,15 @@ export class History {
     const seconds = Math.max(0.001, (this.#before.atMs - atMs) / 1000);
     // The totals drop when a peer is removed, so the rate is clamped at zero.
     const rate = (now: number, then: number): number => Math.max(0, (now - then) / seconds);
-    const moves = this.#node.migrations().filter(({ phase }) => !ENDED.has(phase));
-    const leaving = moves.filter(({ side }) => side === 'source');
-    const dirty = leaving.reduce((sum, move) => sum + move.dirtyBytesPerSec, 0);
+    const migrations = this.#node.migrations().filter(({ phase }) => !FINAL_STATES.has(phase));
+    const leaving = migrations.filter(({ side }) => side === 'source');
+    const dirty = leaving.reduce((sum, migration) => sum + migration.dirtyBytesPerSec, 0);
     const rates = [rate(this.#before.sent, sent), rate(this.#before.received, received), dirty];
-    this.#samples.push([Math.round(Date.now() / 1000), ...rates.map(Math.round), moves.length]);
+    this.#samples.push([
+      Math.round(Date.now() / 1000),
+      ...rates.map(Math.round),
+      migrations.length,
+    ]);
     if (this.#samples.length > SAMPLES_MAX) this.#samples.shift();
   }
 

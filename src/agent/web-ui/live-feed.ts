@@ -8,7 +8,7 @@ import type { Documents } from './views.ts';
 
 const TICK_MS = 250;
 const ALIVE_EVERY_TICKS = 8;
-const ALIVE = Buffer.from('event: alive\ndata: {}\n\n');
+const KEEPALIVE_EVENT = Buffer.from('event: alive\ndata: {}\n\n');
 const RETRY = Buffer.from('retry: 1000\n\n');
 const PATCHES_KEPT = { count: 1000, bytes: 256 * 1024 };
 export const READERS_MAX = 32;
@@ -43,7 +43,7 @@ export class LiveFeed {
   connect(response: ServerResponse, lastId: string | undefined): boolean {
     if (this.#readers.size >= READERS_MAX) return false;
     response.writeHead(200, { 'content-type': 'text/event-stream', 'cache-control': 'no-store' });
-    this.#broadcast(this.#look());
+    this.#broadcast(this.#buildPatchEvent());
     this.#readers.set(response, { isBehind: false });
     response.once('close', () => this.#leave(response));
     this.#send(response, this.#missedSince(lastId) ?? this.#snapshot());
@@ -69,9 +69,9 @@ export class LiveFeed {
   #tick(): void {
     if ([...this.#readers.values()].every(({ isBehind }) => isBehind)) return;
     this.#ticks += 1;
-    const patch = this.#look();
+    const patch = this.#buildPatchEvent();
     const isDue = this.#ticks % ALIVE_EVERY_TICKS === 0;
-    this.#broadcast(patch ?? (isDue ? ALIVE : null));
+    this.#broadcast(patch ?? (isDue ? KEEPALIVE_EVENT : null));
   }
 
   #broadcast(event: Buffer | null): void {
@@ -82,7 +82,7 @@ export class LiveFeed {
   }
 
   /** A patch event with the changes since the last call. Null when nothing changed. */
-  #look(): Buffer | null {
+  #buildPatchEvent(): Buffer | null {
     const documents = this.#read();
     const changes: [string, string][] = [];
     for (const [name, document] of documents) {

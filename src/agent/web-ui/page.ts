@@ -7,7 +7,7 @@ import type { Logger } from 'pino';
 import type { DwcpNode } from '../../api.ts';
 import type { GuestsOf } from '../inventory.ts';
 import { PageAccess, SESSION_LASTS_MS } from './access.ts';
-import { NEEDS, type PageAction, parseWish, perform } from './actions.ts';
+import { type PageAction, parseAction, perform, REQUIRED_PERMISSIONS } from './actions.ts';
 import { isCrossOrigin } from './cross-origin.ts';
 import { readPageFiles } from './files.ts';
 import { History } from './history.ts';
@@ -164,16 +164,19 @@ export class Page {
 
   async #act({ request, response, operator }: Exchange): Promise<void> {
     const { actions = [], logger } = this.#options;
-    const wish = parseWish(await bodyOf(request));
-    if (!actions.includes(NEEDS[wish.type])) {
+    const action = parseAction(await bodyOf(request));
+    if (!actions.includes(REQUIRED_PERMISSIONS[action.type])) {
       return refuse(
         response,
         403,
-        `To allow this, add "${NEEDS[wish.type]}" to page.actions on ${this.#node.id}.`,
+        `To allow this, add "${REQUIRED_PERMISSIONS[action.type]}" to page.actions on ${this.#node.id}.`,
       );
     }
-    logger?.info({ audit: 'page', operator, wish }, 'an operator used an action of the web UI');
-    answerJson(response, 202, await perform(this.#node, wish, operator));
+    logger?.info(
+      { audit: 'page', operator, wish: action },
+      'an operator used an action of the web UI',
+    );
+    answerJson(response, 202, await perform(this.#node, action, operator));
   }
 
   #stream({ request, response }: Exchange): void {

@@ -1,7 +1,7 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
 import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import { healthOf } from '../health.ts';
-import { clusterVms, collectReports, type GuestsOf, type Reports } from '../inventory.ts';
+import { clusterVms, collectReports, type GuestsOf, type HostReports } from '../inventory.ts';
 import type { PageAction } from './actions.ts';
 import { type MigrationStory, MigrationStoryBuilder } from './migration-story.ts';
 
@@ -11,7 +11,12 @@ export type View = (typeof VIEWS)[number];
 /** The JSON objects that the web UI displays, keyed by `view/name`. */
 export type Documents = ReadonlyMap<string, object>;
 
-const ENDED: ReadonlySet<string> = new Set(['completed', 'failed', 'cancelled', 'outcomeUnknown']);
+const FINAL_STATES: ReadonlySet<string> = new Set([
+  'completed',
+  'failed',
+  'cancelled',
+  'outcomeUnknown',
+]);
 /** How many of the most recently finished migrations are shown. */
 const ENDED_MIGRATIONS_MAX = 100;
 /** How often other hosts are asked for their VMs, while somebody looks. */
@@ -22,7 +27,7 @@ export class Views {
   readonly #actions: readonly PageAction[];
   #tellers = new Map<string, MigrationStoryBuilder>();
   readonly #guestsOf: GuestsOf;
-  #reports: Reports = { guests: new Map(), defined: [] };
+  #reports: HostReports = { guests: new Map(), defined: [] };
   #askAgainMs = 0;
 
   constructor(
@@ -45,7 +50,7 @@ export class Views {
 
   #documents(view: View, nowMs: number): Documents {
     const entries = {
-      moves: () => this.#moves(nowMs),
+      moves: () => this.#migrationDocuments(nowMs),
       vms: () => this.#vms(),
       inventory: () => this.#inventory(nowMs),
       hosts: () => this.#hosts(),
@@ -54,32 +59,32 @@ export class Views {
     return new Map(entries[view]().map(([name, document]) => [`${view}/${name}`, document]));
   }
 
-  #moves(nowMs: number): readonly (readonly [string, object])[] {
+  #migrationDocuments(nowMs: number): readonly (readonly [string, object])[] {
     const all = this.#node.migrations();
-    const running = all.filter(({ phase }) => !ENDED.has(phase));
-    const ended = all.filter(({ phase }) => ENDED.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
+    const running = all.filter(({ phase }) => !FINAL_STATES.has(phase));
+    const ended = all.filter(({ phase }) => FINAL_STATES.has(phase)).slice(-ENDED_MIGRATIONS_MAX);
     const tellers = new Map<string, MigrationStoryBuilder>();
-    const moves = [...running, ...ended.reverse()].map((move) => {
-      const name = `${move.migrationId}-${move.side}`;
+    const migrations = [...running, ...ended.reverse()].map((migration) => {
+      const name = `${migration.migrationId}-${migration.side}`;
       const teller = this.#tellers.get(name) ?? new MigrationStoryBuilder();
       tellers.set(name, teller);
-      return [name, moveDocument(move, teller.tell(move, nowMs))] as const;
+      return [name, migrationDocument(migration, teller.tell(migration, nowMs))] as const;
     });
     this.#tellers = tellers;
-    return moves;
+    return migrations;
   }
 
   #vms(): readonly (readonly [string, object])[] {
-    const here = new Map(this.#node.guests().map((guest) => [guest.name, guest]));
+    const localGuests = new Map(this.#node.guests().map((guest) => [guest.name, guest]));
     const owned = this.#node.owners().map(({ vm, owner, epoch, movingTo }) => {
-      const guest = here.get(vm);
-      here.delete(vm);
-      return [vm, { vm, owner, epoch, movingTo, ...ofGuest(guest) }] as const;
+      const guest = localGuests.get(vm);
+      localGuests.delete(vm);
+      return [vm, { vm, owner, epoch, movingTo, ...guestFields(guest) }] as const;
     });
     // A VM may exist on this host before the replicated log lists it.
-    const others = [...here.values()].map((guest) => {
+    const others = [...localGuests.values()].map((guest) => {
       const { name: vm, epoch } = guest;
-      return [vm, { vm, owner: null, epoch, movingTo: null, ...ofGuest(guest) }] as const;
+      return [vm, { vm, owner: null, epoch, movingTo: null, ...guestFields(guest) }] as const;
     });
     return [...owned, ...others];
   }
@@ -100,7 +105,7 @@ export class Views {
     const links = new Map(this.#node.peers().map((peer) => [peer.id, linkDocument(peer)]));
     return [...new Set([...members.keys(), ...links.keys()])].map((host) => [
       host,
-      { host, ...ofMember(members.get(host)), link: links.get(host) ?? null },
+      { host, ...memberFields(members.get(host)), link: links.get(host) ?? null },
     ]);
   }
 
@@ -121,9 +126,10 @@ export class Views {
   }
 }
 
-function moveDocument(move: MigrationStatus, story: MigrationStory): object {
-  const { migrationId, guest, from, to, side, phase, round, reason, error } = move;
-  const { remainingBytes, totalBytes, dirtyBytesPerSec, goodputBytesPerSec, maxBandwidth } = move;
+function migrationDocument(migration: MigrationStatus, story: MigrationStory): object {
+  const { migrationId, guest, from, to, side, phase, round, reason, error } = migration;
+  const { remainingBytes, totalBytes, dirtyBytesPerSec, goodputBytesPerSec, maxBandwidth } =
+    migration;
   return {
     migrationId,
     vm: guest,
@@ -139,20 +145,20 @@ function moveDocument(move: MigrationStatus, story: MigrationStory): object {
     dirtyBytesPerSec,
     goodputBytesPerSec,
     maxBandwidth,
-    hold: move.hold,
+    hold: migration.hold,
     error,
   };
 }
 
 /** All fields are null for a VM on another host, because only that host's agent can inspect the VM. */
-function ofGuest(guest: ReturnType<DwcpNode['guests']>[number] | undefined): object {
+function guestFields(guest: ReturnType<DwcpNode['guests']>[number] | undefined): object {
   const { state = null, memoryBytes = null, workload = null } = guest ?? {};
   const kind = guest?.isDomain ? 'libvirt' : (guest?.kind ?? null);
   return { state, kind, memoryBytes, longestGapMs: workload?.longestGapMs ?? null };
 }
 
 /** All fields are null for a peer that the log does not list. */
-function ofMember(member: GroupMember | undefined): object {
+function memberFields(member: GroupMember | undefined): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
   // Leave out the age of the host's status record. It changes constantly, so every update sent to
   // the browser would have to include every host.

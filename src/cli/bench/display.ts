@@ -23,14 +23,14 @@ export function showShares(): BenchDisplay {
       line(text);
     },
     share: (what, share) => {
-      bar ??= started();
+      bar ??= startProgressBar();
       bar.update(Math.floor(100 * share), { what });
     },
     stop,
   };
 }
 
-function started(): SingleBar {
+function startProgressBar(): SingleBar {
   const format = '{bar} {percentage}% | {what}';
   const options = { format, stream: process.stderr, hideCursor: true, barsize: 24 };
   const bar = new SingleBar({ ...options, clearOnComplete: true }, Presets.shades_classic);

@@ -4,13 +4,13 @@ import type { Comparison } from '../../../bench/report/comparison.ts';
 import type { Report, Section } from '../../../bench/report/document.ts';
 import { PUBLISHED } from '../../../bench/report/published.ts';
 import {
-  circumstances,
+  annotations,
+  describeEnvironment,
+  formatCompact,
   measured,
   OVERVIEW,
   overview,
   publishedLine,
-  remarks,
-  short,
 } from '../../../bench/report/wording.ts';
 import { formatTable } from '../output.ts';
 
@@ -21,19 +21,23 @@ export function reportText(report: Report, comparison: Comparison | null): strin
 
 export function overviewText(report: Report, comparison: Comparison | null): string {
   const header = OVERVIEW.map((title) => title.toUpperCase());
-  return [formatTable(header, overview(report)), ...circumstances(report, comparison)].join('\n');
+  return [formatTable(header, overview(report)), ...describeEnvironment(report, comparison)].join(
+    '\n',
+  );
 }
 
 function sectionLines(section: Section, comparison: Comparison | null): readonly string[] {
   const { group, bench, results, error } = section;
-  const line = (word: string, text: string): string => `    ${word.padEnd(8)}${text}`;
+  const line = (label: string, text: string): string => `    ${label.padEnd(8)}${text}`;
   const cases = results.flatMap((result) => [
     `  ${result.case}: ${measured(result)}`,
     ...result.peers.map(({ name, median, ratio }) =>
-      line('peer', `${name}: ${short(median)}, ours/theirs ${short(ratio.median)}`),
+      line('peer', `${name}: ${formatCompact(median)}, ours/theirs ${formatCompact(ratio.median)}`),
     ),
-    ...(result.floor ? [line('floor', `${result.floor.name}: ${short(result.floor.value)}`)] : []),
-    ...remarks(bench, result, comparison).map(({ word, text }) => line(word, text)),
+    ...(result.floor
+      ? [line('floor', `${result.floor.name}: ${formatCompact(result.floor.value)}`)]
+      : []),
+    ...annotations(bench, result, comparison).map(({ label, text }) => line(label, text)),
   ]);
   const published = PUBLISHED.filter((figure) => figure.bench === bench).map(
     (figure) => `  ${publishedLine(figure)}\n${line('source', figure.source)}`,

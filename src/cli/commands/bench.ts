@@ -70,9 +70,9 @@ export function addBenchCommand(program: Command): void {
 
 function refuseForeignOptions(name: string, options: BenchCommandOptions): void {
   const foreign = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
-  const given = foreign.find((option) => option in options);
-  if (given === undefined) return;
-  throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${given}`, {
+  const foreignOption = foreign.find((option) => option in options);
+  if (foreignOption === undefined) return;
+  throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${foreignOption}`, {
     hint: '--set is for a single benchmark, and the other options are for a report: dwcp bench report --only NAME',
   });
 }

@@ -23,8 +23,8 @@ export function addConfigCommands(program: Command): void {
   ).action(show);
 }
 
-async function check(given: string | undefined, options: JsonOption): Promise<void> {
-  const file = configFileOf(given);
+async function check(pathArgument: string | undefined, options: JsonOption): Promise<void> {
+  const file = configFileOf(pathArgument);
   const { config, overrides } = await load(file);
   const { checkConfig } = await import('../../agent/config-check.ts');
   const warnings = checkConfig(config);
@@ -36,14 +36,14 @@ async function check(given: string | undefined, options: JsonOption): Promise<vo
   printResult(options, { file, node: config.id, overrides, warnings }, lines.join('\n'));
 }
 
-async function show(given: string | undefined, options: JsonOption): Promise<void> {
-  const file = configFileOf(given);
+async function show(pathArgument: string | undefined, options: JsonOption): Promise<void> {
+  const file = configFileOf(pathArgument);
   const { config, overrides } = await load(file);
   const { stringify } = await import('yaml');
   const notes = overrides.map((name) => `# ${name} overrides the file`);
   const { hideSecrets } = await import('../../system/fencing-command.ts');
-  const shown: unknown = JSON.parse(JSON.stringify(config, hideSecrets));
-  printResult(options, shown, [...notes, stringify(shown).trimEnd()].join('\n'));
+  const redactedConfig: unknown = JSON.parse(JSON.stringify(config, hideSecrets));
+  printResult(options, redactedConfig, [...notes, stringify(redactedConfig).trimEnd()].join('\n'));
 }
 
 async function load(file: string) {

@@ -7,12 +7,12 @@ import type { Command } from 'commander';
 import { findConfigFile } from '../../agent/config-file.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { loadConfig } from '../agent-connection.ts';
 import { readText } from '../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../output.ts';
 
-interface PlaceOptions extends JsonOption {
+interface DataDirectoryOptions extends JsonOption {
   readonly config?: string;
   readonly dataDir?: string;
 }
@@ -26,16 +26,16 @@ export function addEvidenceCommands(program: Command): void {
     .command('evidence')
     .description('inspect signed proof that a host lied to a PBFT cluster')
     .addHelpText('after', '\nExample:\n  dwcp evidence list --config agent.yaml');
-  addPlace(
+  addDataDirectoryOptions(
     addCommand(
       evidence,
       'list',
       'list the evidence stored on this host',
       'dwcp evidence list --config agent.yaml',
     ),
-  ).action(async (options: PlaceOptions) => {
+  ).action(async (options: DataDirectoryOptions) => {
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
-    const list = (await recordsIn(options)).map(({ name, text }) => {
+    const list = (await readEvidenceRecords(options)).map(({ name, text }) => {
       const { accused, offence, genesis } = parseEvidence(text);
       return { name, accused, offence, group: genesis.group };
     });
@@ -47,16 +47,18 @@ export function addEvidenceCommands(program: Command): void {
       list.length === 0 ? 'this host has no evidence against any host' : table,
     );
   });
-  addPlace(
+  addDataDirectoryOptions(
     addCommand(
       evidence,
       'show <name>',
       'print one piece of evidence as JSON',
       'dwcp evidence show host-c.two-proposals --config agent.yaml > proof.json',
     ),
-  ).action(async (name: string, options: PlaceOptions) => {
-    const found = (await recordsIn(options)).find((record) => record.name === name);
-    if (found === undefined) {
+  ).action(async (name: string, options: DataDirectoryOptions) => {
+    const evidenceRecord = (await readEvidenceRecords(options)).find(
+      (record) => record.name === name,
+    );
+    if (evidenceRecord === undefined) {
       throw new DwcpError(
         'ERR_DWCP_USAGE',
         `this host has no evidence named "${name}" (evidence is a stored proof that another host lied)`,
@@ -66,7 +68,7 @@ export function addEvidenceCommands(program: Command): void {
       );
     }
     const { parseEvidence } = await import('../../actors/pbft/evidence.ts');
-    const document = parseEvidence(found.text);
+    const document = parseEvidence(evidenceRecord.text);
     printResult(options, document, JSON.stringify(document, null, 2));
   });
   addCommand(
@@ -88,7 +90,7 @@ export function addEvidenceCommands(program: Command): void {
     });
 }
 
-function addPlace(command: Command): Command {
+function addDataDirectoryOptions(command: Command): Command {
   return command
     .option('--config <file>', "the agent's configuration, which names its data directory")
     .option('--data-dir <directory>', 'the data directory itself');
@@ -103,7 +105,10 @@ interface NamedText {
  * Reads the evidence straight from the data directory. This is safe while the agent runs, because
  * it replaces records atomically.
  */
-async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly NamedText[]> {
+async function readEvidenceRecords({
+  config,
+  dataDir,
+}: DataDirectoryOptions): Promise<readonly NamedText[]> {
   const file = findConfigFile(config);
   const directory = dataDir ?? (file === null ? null : (await loadConfig(file)).dataDir);
   if (directory === null || !existsSync(directory)) {
@@ -115,18 +120,18 @@ async function recordsIn({ config, dataDir }: PlaceOptions): Promise<readonly Na
       },
     );
   }
-  const { EVIDENCE_FOLDER } = await import('../../actors/pbft/evidence.ts');
+  const { EVIDENCE_DIRECTORY } = await import('../../actors/pbft/evidence.ts');
   const { NodeDisk } = await import('../../storage/node-disk.ts');
   const { DiskStorage } = await import('../../storage/records.ts');
   const disk = new NodeDisk(resolve(directory), { openFilesMax: 0 });
   try {
-    const records = await promised<readonly StoredRecord[]>((done) =>
-      new DiskStorage(disk).list(EVIDENCE_FOLDER, done),
+    const records = await toPromise<readonly StoredRecord[]>((done) =>
+      new DiskStorage(disk).list(EVIDENCE_DIRECTORY, done),
     );
     return records.map(({ key, value }) => {
-      return { name: key.slice(EVIDENCE_FOLDER.length), text: new TextDecoder().decode(value) };
+      return { name: key.slice(EVIDENCE_DIRECTORY.length), text: new TextDecoder().decode(value) };
     });
   } finally {
-    await promised<void>((done) => disk.close(done));
+    await toPromise<void>((done) => disk.close(done));
   }
 }

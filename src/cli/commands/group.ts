@@ -15,7 +15,7 @@ interface RemovalOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
 }
 
-const FENCED = 'confirm that the removed host is powered off and runs no VM';
+const HOST_IS_FENCED_HELP = 'confirm that the removed host is powered off and runs no VM';
 
 export function addGroupCommands(program: Command): void {
   const group = program
@@ -65,7 +65,7 @@ function addChangeCommands(group: Command): void {
     'remove <host>',
     'remove a host from the cluster; evacuate it first',
     'dwcp group remove host-c --config agent.yaml',
-  ).option('--host-is-fenced', FENCED);
+  ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(remove).action((host: string, options: RemovalOptions) =>
     change(options, { type: 'remove', host, hostIsFenced: options.hostIsFenced === true }),
   );
@@ -74,9 +74,15 @@ function addChangeCommands(group: Command): void {
     'replace <old> <new>',
     'make the new host a voter and remove the old one',
     'dwcp group replace host-c host-d --config agent.yaml',
-  ).option('--host-is-fenced', FENCED);
-  addConnectionOptions(replace).action((host: string, by: string, options: RemovalOptions) =>
-    change(options, { type: 'replace', host, by, hostIsFenced: options.hostIsFenced === true }),
+  ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
+  addConnectionOptions(replace).action(
+    (host: string, replacement: string, options: RemovalOptions) =>
+      change(options, {
+        type: 'replace',
+        host,
+        by: replacement,
+        hostIsFenced: options.hostIsFenced === true,
+      }),
   );
 }
 
@@ -136,10 +142,10 @@ function addVouchCommand(group: Command): void {
 
 async function showConsensusAfter(
   options: ConnectionOptions,
-  wanted: GroupChange | null,
+  requestedChange: GroupChange | null,
 ): Promise<void> {
   const { group } = await withAgent(options, async (client) => {
-    if (wanted !== null) await client.changeGroup(wanted);
+    if (requestedChange !== null) await client.changeGroup(requestedChange);
     return client.status();
   });
   printResult(
@@ -149,8 +155,8 @@ async function showConsensusAfter(
   );
 }
 
-async function change(options: ConnectionOptions, wanted: GroupChange): Promise<void> {
-  const members = await withAgent(options, (client) => client.changeGroup(wanted));
+async function change(options: ConnectionOptions, requestedChange: GroupChange): Promise<void> {
+  const members = await withAgent(options, (client) => client.changeGroup(requestedChange));
   printResult(options, members, describe(members));
 }
 

@@ -6,7 +6,7 @@
 import type { Command } from 'commander';
 import type { GroupMember } from '../../api.ts';
 import { address } from '../../util/input/address.ts';
-import { accept } from '../../util/input/form.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
@@ -39,7 +39,7 @@ export function addHostCommands(program: Command): void {
     'dwcp host join 10.0.0.1:7000 --config agent.yaml',
   );
   addConnectionOptions(join).action(async (text: string, options: ConnectionOptions) => {
-    const other = accept(address, 'the address', text);
+    const other = validateInput(address, 'the address', text);
     const members = await withAgent(options, (client) => client.joinGroup(other));
     printResult(options, members, describe(members));
   });

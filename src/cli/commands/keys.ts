@@ -89,7 +89,7 @@ function addRevocationCommands(keys: Command): void {
         list.added.length === 0
           ? `the certificates of ${node} were already revoked`
           : `revoked certificates of ${node}: ${list.added.join(', ')}`;
-      printResult(options, list, `${what}\n${told(list)}`);
+      printResult(options, list, `${what}\n${describeCrlReceipt(list)}`);
     });
   addCommand(
     keys,
@@ -104,7 +104,7 @@ function addRevocationCommands(keys: Command): void {
       const list = await withAuthorityLock(options.dir, () =>
         signList(options.dir, [], daysOf(options)),
       );
-      printResult(options, list, told(list));
+      printResult(options, list, describeCrlReceipt(list));
     });
 }
 
@@ -135,7 +135,7 @@ function daysOf({ days }: RevokeOptions): number {
   });
 }
 
-function told({ crlFile, number, revoked, goodUntil }: ListReceipt): string {
+function describeCrlReceipt({ crlFile, number, revoked, goodUntil }: ListReceipt): string {
   const what = `CRL ${number} with ${revoked} revoked, valid until ${goodUntil.slice(0, 10)}`;
   const isOnline = existsSync(join(dirname(crlFile), 'hosts'));
   return `${crlFile}: ${what}; ${isOnline ? "the agent of the CA's host distributes it" : 'copy it to every host'}`;

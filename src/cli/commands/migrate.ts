@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import { differenceIn } from '../../actors/migration/comparison.ts';
+import { mismatchErrorOf } from '../../actors/migration/comparison.ts';
 import { describeHold } from '../../agent/hold-text.ts';
 import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import { HOLD_INTERVAL_MS } from '../../ports/migration.ts';
@@ -76,10 +76,12 @@ export function addMigrateCommand(program: Command): void {
       return printResult(options, { check }, describeCheck(check));
     }
     warnOfPostcopy(options);
-    const asked = migrateOptions(options);
+    const requestedOptions = migrateOptions(options);
     const result = await withAgent(options, (client) =>
       withProgress<MigrationProgress | MigrationReceipt>(options, (show) =>
-        options.hold ? client.hold(vm, asked, show) : client.migrate(vm, asked, show),
+        options.hold
+          ? client.hold(vm, requestedOptions, show)
+          : client.migrate(vm, requestedOptions, show),
       ),
     );
     if (!('phase' in result)) return printReceipt(result, options);
@@ -108,7 +110,7 @@ export async function withProgress<T>(
  * line has both the receipt and the error.
  */
 export function printReceipt(receipt: MigrationReceipt, options: JsonOption): void {
-  const difference = differenceIn(receipt);
+  const difference = mismatchErrorOf(receipt);
   for (const warning of options.json ? [] : receipt.warnings) {
     process.stderr.write(`warning: ${warning}\n`);
   }
@@ -145,12 +147,12 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
     });
   }
   const ms = 'Give whole milliseconds, such as 300.';
-  const maxDowntimeMs = whole('--max-downtime', maxDowntime, ms);
-  const maxDowntimeCeilingMs = whole('--max-downtime-ceiling', maxDowntimeCeiling, ms);
+  const maxDowntimeMs = parseWholeNumber('--max-downtime', maxDowntime, ms);
+  const maxDowntimeCeilingMs = parseWholeNumber('--max-downtime-ceiling', maxDowntimeCeiling, ms);
   const percent = 'Give a whole percentage, such as 60.';
-  const throttlePercentMax = whole('--throttle', throttle, percent);
+  const throttlePercentMax = parseWholeNumber('--throttle', throttle, percent);
   const { hold, cutoverAt, holdInterval } = options;
-  const holdIntervalMs = whole('--hold-interval', holdInterval, ms);
+  const holdIntervalMs = parseWholeNumber('--hold-interval', holdInterval, ms);
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
   return {
     to,
@@ -169,13 +171,14 @@ function migrateOptions(options: MigrateCommandOptions): MigrateOptions {
   };
 }
 
-function survived({ cuts, restarts, heldPages }: MigrationReceipt): string[] {
+function describeInterruptions({ cuts, restarts, heldPages }: MigrationReceipt): string[] {
   if (cuts + restarts === 0) return [];
-  const held = restarts === 0 ? '' : `; ${heldPages} pages were already at the destination`;
-  return [`resumed after ${cuts} link failures and ${restarts} agent restarts${held}`];
+  const resumedPagesText =
+    restarts === 0 ? '' : `; ${heldPages} pages were already at the destination`;
+  return [`resumed after ${cuts} link failures and ${restarts} agent restarts${resumedPagesText}`];
 }
 
-function whole(option: string, text: string | undefined, hint: string): number {
+function parseWholeNumber(option: string, text: string | undefined, hint: string): number {
   const value = Number(text ?? 0);
   if (Number.isSafeInteger(value) && value >= 0) return value;
   throw new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${text}"`, { hint });
@@ -199,7 +202,7 @@ function describeStorage({ indexedBytes, referencedBytes }: MigrationReceipt): r
   ];
 }
 
-function fallback({ transport, transportFallback }: MigrationReceipt): readonly string[] {
+function describeTransport({ transport, transportFallback }: MigrationReceipt): readonly string[] {
   if (transportFallback !== null) return [`transport fell back to TCP: ${transportFallback}`];
   return transport === 'rdma' ? ['transport: RDMA'] : [];
 }
@@ -222,8 +225,8 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...describeCutover(receipt),
     ...describeDataPath(receipt),
     ...describeStorage(receipt),
-    ...fallback(receipt),
-    ...survived(receipt),
+    ...describeTransport(receipt),
+    ...describeInterruptions(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),
     ...describeComparison(receipt),
     ...receipt.disks.map(describeDisk),

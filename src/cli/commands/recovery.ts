@@ -24,7 +24,7 @@ export function addRecoverCommand(group: Command): void {
     .option('--dry-run', 'only show what would happen, and what may be lost');
   addConnectionOptions(command).action(async (options: FencedOptions) => {
     if (!options.hostIsFenced && !options.dryRun) {
-      throw unasserted(
+      throw confirmationRequiredError(
         'recovering needs --host-is-fenced, which confirms that every unreachable host is powered off',
         'See which hosts those are, and what may be lost: dwcp group recover --dry-run',
       );
@@ -42,7 +42,7 @@ export function addHostRecoveryCommands(host: Command): void {
   ).option('--host-is-fenced', '(required) confirm that the host is powered off');
   addConnectionOptions(claim).action(async (dead: string, options: FencedOptions) => {
     if (!options.hostIsFenced) {
-      throw unasserted(
+      throw confirmationRequiredError(
         `claiming the VMs of ${dead} needs --host-is-fenced, which confirms that it is powered off`,
         'Power it off first, then add the option. Two running copies would corrupt a VM.',
       );
@@ -97,7 +97,7 @@ export function addConfirmCommand(vm: Command): void {
   addConnectionOptions(command).action(
     async (vms: string[], options: ConnectionOptions & { isOff?: true; all?: true }) => {
       if (!options.isOff || (options.all === true) === vms.length > 0) {
-        throw unasserted(
+        throw confirmationRequiredError(
           'confirming needs --is-off, and either the names of VMs or --all',
           'Make sure that the VMs run nowhere, not even outside this cluster, then: dwcp vm confirm --all --is-off',
         );
@@ -107,6 +107,6 @@ export function addConfirmCommand(vm: Command): void {
   );
 }
 
-function unasserted(what: string, hint: string): DwcpError {
+function confirmationRequiredError(what: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', what, { hint });
 }

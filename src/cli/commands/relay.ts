@@ -6,9 +6,9 @@ import { dirname, join } from 'node:path';
 import { type Command, Option } from 'commander';
 import type { AskAgent } from '../../actors/relay/gate.ts';
 import type { Forward, StartRelayOptions } from '../../actors/relay/start.ts';
-import type { Place } from '../../ports/local-sockets.ts';
+import type { SocketAddress } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { parsePlace, parsePlaces, placeName } from '../../protocols/relay/place.ts';
+import { formatEndpoint, parseEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.ts';
 import {
   ENCODE_CHOICES,
   RELAY_DEFAULTS,
@@ -98,7 +98,7 @@ export function addRelayCommand(program: Command): void {
 }
 
 async function run(options: RelayCommandOptions): Promise<void> {
-  const wishes = await wishesOf(options);
+  const migrateOptions = await resolveMigrateOptions(options);
   const { pino } = await import('pino');
   const { Credentials } = await import('../../identity/credentials.ts');
   const { identity } = Credentials.load({
@@ -110,18 +110,18 @@ async function run(options: RelayCommandOptions): Promise<void> {
   const logger = pino({ base: { relay: name } }, pino.destination({ dest: 2, sync: true }));
   const { startRelay } = await import('../../actors/relay/start.ts');
   const relay = await startRelay({
-    ...wishes,
+    ...migrateOptions,
     identity,
     log: (fields, message) => logger.info(fields, message),
   });
   const { controlPort } = relay.ports;
-  const says = wishes.forwards.map(({ from, peer, to }) => {
-    return `${placeName(from)} is forwarded to ${placeName(to)} on ${peer}`;
+  const descriptions = migrateOptions.forwards.map(({ from, peer, to }) => {
+    return `${formatEndpoint(from)} is forwarded to ${formatEndpoint(to)} on ${peer}`;
   });
   printResult(
     options,
     { type: 'ready', relay: name, controlPort },
-    [`the relay ${name} is ready on port ${controlPort}`, ...says].join('\n'),
+    [`the relay ${name} is ready on port ${controlPort}`, ...descriptions].join('\n'),
   );
   await new Promise((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, resolve);
@@ -130,7 +130,7 @@ async function run(options: RelayCommandOptions): Promise<void> {
   process.exit(0);
 }
 
-async function wishesOf(
+async function resolveMigrateOptions(
   options: RelayCommandOptions,
 ): Promise<Omit<StartRelayOptions, 'identity' | 'log'>> {
   const { cache, cacheSize } = options;
@@ -141,9 +141,9 @@ async function wishesOf(
       return { id, address: hostPortOf(address, 'peer', 1) };
     }),
     forwards: options.forward.flatMap(forwardsOf),
-    accept: options.accept.flatMap((text) => placesOf(text, 'accept')),
+    accept: options.accept.flatMap((text) => parseEndpointsOption(text, 'accept')),
     cache: cache === undefined ? null : { dir: cache, maxBytes: parseBytes(cacheSize) },
-    uid: await welcomeUid(options.user),
+    uid: await resolveAllowedUid(options.user),
     gate: options.gate === undefined ? null : await gateOf(options.gate),
     settings: {
       encode: options.encode,
@@ -164,7 +164,7 @@ async function gateOf(config: string): Promise<AskAgent> {
   return () => withAgent({ config }, (client) => client.status());
 }
 
-async function welcomeUid(user: string | undefined): Promise<number | null> {
+async function resolveAllowedUid(user: string | undefined): Promise<number | null> {
   const { QEMU_USERS, uidOf } = await import('../../transports/socket-owners.ts');
   if (user === undefined) {
     if (process.geteuid?.() !== 0) return null;
@@ -184,8 +184,11 @@ function millisecondsOf(text: string, option: string): number {
 const collect = (value: string, all: readonly string[]): readonly string[] => [...all, value];
 
 function forwardsOf(text: string): readonly Forward[] {
-  const [here = '', peer = '', there = here] = split(text, 'forward');
-  const [sources, targets] = [placesOf(here, 'forward'), placesOf(there, 'forward')];
+  const [localSpec = '', peer = '', remoteSpec = localSpec] = split(text, 'forward');
+  const [sources, targets] = [
+    parseEndpointsOption(localSpec, 'forward'),
+    parseEndpointsOption(remoteSpec, 'forward'),
+  ];
   if (sources.length !== targets.length)
     throw usage('forward', text, 'a pair of port ranges of equal length');
   return sources.map((from, index) => ({ from, peer, to: targets[index] ?? from }));
@@ -197,22 +200,22 @@ function split(text: string, option: string): readonly string[] {
   throw usage(option, text, option === 'peer' ? 'NAME=HOST:PORT' : 'LOCAL=PEER');
 }
 
-function placesOf(text: string, option: string): readonly Place[] {
-  const places = parsePlaces(text);
+function parseEndpointsOption(text: string, option: string): readonly SocketAddress[] {
+  const places = parseEndpoints(text);
   if (places !== null) return places;
   throw usage(option, text, 'a path such as /run/dwcp/ram, HOST:PORT or HOST:PORT-PORT');
 }
 
 function hostPortOf(text: string, option: string, portMin: number): HostPort {
-  const place = text.endsWith(':0') ? parsePlace(`${text}1`) : parsePlace(text);
+  const place = text.endsWith(':0') ? parseEndpoint(`${text}1`) : parseEndpoint(text);
   if (place === null || 'path' in place) throw usage(option, text, 'HOST:PORT');
   const port = text.endsWith(':0') ? 0 : place.port;
   if (port < portMin) throw usage(option, text, 'HOST:PORT with a port from 1 to 65535');
   return { host: place.host, port };
 }
 
-function usage(option: string, text: string, form: string): DwcpError {
-  return new DwcpError('ERR_DWCP_USAGE', `--${option} "${text}" is not ${form}`, {
+function usage(option: string, text: string, expectedFormat: string): DwcpError {
+  return new DwcpError('ERR_DWCP_USAGE', `--${option} "${text}" is not ${expectedFormat}`, {
     hint: `For example: ${EXAMPLE}`,
   });
 }

@@ -40,20 +40,26 @@ export function addRolloutCommands(program: Command): void {
   };
   add('start', 'start a rollout; hosts outside the first step turn the flag off')
     .option('--steps <list>', 'percentages of hosts (default: 10,50,100)', (list) =>
-      list.split(',').map(whole),
+      list.split(',').map(parseWholeNumber),
     )
     .option('--soak <time>', 'how long each step is observed (default: 1h)', milliseconds)
     .option(
       '--min-moves <n>',
       'migrations needed both with and without the flag (default: 20)',
-      whole,
+      parseWholeNumber,
     )
-    .option('--tolerance <percent>', 'how much slower migrations may get (default: 10)', whole)
+    .option(
+      '--tolerance <percent>',
+      'how much slower migrations may get (default: 10)',
+      parseWholeNumber,
+    )
     .action((flag: Flag, options: StartOptions) => {
       const { steps, soak: soakMs, minMoves, tolerance: tolerancePercent } = options;
-      const given = Object.entries({ steps, soakMs, minMoves, tolerancePercent });
-      const terms = Object.fromEntries(given.filter(([, value]) => value !== undefined));
-      return ask(flag, options, { type: 'start', flag, terms });
+      const optionEntries = Object.entries({ steps, soakMs, minMoves, tolerancePercent });
+      const parameters = Object.fromEntries(
+        optionEntries.filter(([, value]) => value !== undefined),
+      );
+      return ask(flag, options, { type: 'start', flag, terms: parameters });
     });
   add('status', "show this host's flags, their rollouts and the measurements", '[flag]').action(
     (flag: Flag | undefined, options: ConnectionOptions) => ask(flag, options),
@@ -87,7 +93,7 @@ function describe({ flag, value, reason, rollout }: FlagStatus): string {
   ].join('\n  ');
 }
 
-function whole(text: string): number {
+function parseWholeNumber(text: string): number {
   if (/^\s*\d+%?$/.test(text)) return Number.parseInt(text, 10);
   throw new InvalidArgumentError('Use whole numbers.');
 }

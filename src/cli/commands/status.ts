@@ -83,10 +83,10 @@ function describeHealth({ problems, warnings }: Health): readonly string[] {
   ];
 }
 
-function describeWaiting(moves: number): readonly string[] {
-  if (moves === 0) return [];
+function describeWaiting(migrationCount: number): readonly string[] {
+  if (migrationCount === 0) return [];
   return [
-    `${moves === 1 ? '1 migration is' : `${moves} migrations are`} queued; see: dwcp migrations`,
+    `${migrationCount === 1 ? '1 migration is' : `${migrationCount} migrations are`} queued; see: dwcp migrations`,
   ];
 }
 

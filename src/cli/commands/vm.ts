@@ -5,10 +5,10 @@
 
 import { type Command, Option } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
-import { undecidedCopy } from '../../protocols/migration/source/claimed-copy.ts';
+import { undecidedCopyError } from '../../protocols/migration/source/claimed-copy.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeSlowDataPaths } from '../data-paths.ts';
@@ -107,8 +107,8 @@ function addReleaseCommand(vm: Command): void {
       await client.releaseGuest(name);
       return guest?.pid ?? null;
     });
-    const fate = pid === null ? 'is shut off' : `keeps running as process ${pid}`;
-    const text = `${name} ${fate}, and dwcp no longer manages it`;
+    const outcomeText = pid === null ? 'is shut off' : `keeps running as process ${pid}`;
+    const text = `${name} ${outcomeText}, and dwcp no longer manages it`;
     printResult(options, { guest: name, released: true, pid }, text);
   });
 }
@@ -150,17 +150,17 @@ function addClaimCommand(vm: Command): void {
           },
         );
       }
-      if (options.from !== undefined) accept(nodeId, '--from', options.from);
+      if (options.from !== undefined) validateInput(nodeId, '--from', options.from);
       const receipt = await withAgent(options, (client) => client.claim(name, options));
-      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${fateOfCopy(receipt)}`;
+      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeCopyOutcome(receipt)}`;
       printResult(options, { claimed: true, ...receipt }, text);
     },
   );
 }
 
-function fateOfCopy({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
+function describeCopyOutcome({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
   if (resumed) return 'its frozen copy was resumed';
   if (!isCopyUndecided) return 'this host has no copy of it, so start it again';
-  const { message, hint } = undecidedCopy(guest);
+  const { message, hint } = undecidedCopyError(guest);
   return `${message}\n${hint}`;
 }

@@ -7,15 +7,15 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { checkEvidence, EVIDENCE_FOLDER } from '../../actors/pbft/evidence.ts';
+import { checkEvidence, EVIDENCE_DIRECTORY } from '../../actors/pbft/evidence.ts';
 import type { DemoCluster, DemoClusterOptions } from '../../lab/cluster.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 
-const FOUND_WITHIN_MS = 60_000;
+const EVIDENCE_WITHIN_MS = 60_000;
 const POLL_MS = 200;
 
 export interface Accusation {
@@ -35,13 +35,13 @@ export const WITH_LIAR: Pick<DemoClusterOptions, 'nodes' | 'program'> = {
 };
 
 /** Waits for an honest host's evidence, and verifies the evidence as `dwcp evidence check` would. */
-export async function accusationIn({ directory, dataDirs }: DemoCluster): Promise<Accusation> {
+export async function waitForAccusation({ directory, dataDirs }: DemoCluster): Promise<Accusation> {
   const [dataDir = ''] = dataDirs;
   const authorityFile = join(directory, 'a', 'ca.pem');
   const text = await firstEvidence(dataDir);
   const { accused, offence } = checkEvidence(text, readFileSync(authorityFile, 'utf8'));
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-evidence-'));
-  const [file, caFile] = [join(folder, `${accused}.json`), join(folder, 'ca.pem')];
+  const directoryPath = mkdtempSync(join(tmpdir(), 'dwcp-evidence-'));
+  const [file, caFile] = [join(directoryPath, `${accused}.json`), join(directoryPath, 'ca.pem')];
   writeFileSync(file, `${text}\n`);
   copyFileSync(authorityFile, caFile);
   return { accused, offence, evidence: { file, caFile } };
@@ -50,17 +50,17 @@ export async function accusationIn({ directory, dataDirs }: DemoCluster): Promis
 async function firstEvidence(dataDir: string): Promise<string> {
   const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
   const storage = new DiskStorage(disk);
-  const deadlineMs = performance.now() + FOUND_WITHIN_MS;
+  const deadlineMs = performance.now() + EVIDENCE_WITHIN_MS;
   try {
     while (performance.now() < deadlineMs) {
-      const [first] = await promised<readonly StoredRecord[]>((done) =>
-        storage.list(EVIDENCE_FOLDER, done),
+      const [first] = await toPromise<readonly StoredRecord[]>((done) =>
+        storage.list(EVIDENCE_DIRECTORY, done),
       );
       if (first !== undefined) return new TextDecoder().decode(first.value);
       await delay(POLL_MS);
     }
   } finally {
-    await promised<void>((done) => disk.close(done));
+    await toPromise<void>((done) => disk.close(done));
   }
   throw new DwcpError(
     'ERR_DWCP_TIMEOUT',

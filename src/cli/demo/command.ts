@@ -15,39 +15,41 @@ import { demoQemu, linuxGuest } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
-import { rdmaAbsent, rdmaAddress } from '../../transports/rdma-ability.ts';
+import { rdmaAddress, rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, formatRate, parseBytes } from '../../util/units.ts';
 import type { DemoCommandOptions } from '../commands/demo.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { showMigration } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
-import { type Accusation, accusationIn, WITH_LIAR } from './accusation.ts';
-import { type DemoPath, demoOnWan, LOOPBACK, pathAt, pathInside } from './demo-path.ts';
+import { type Accusation, WITH_LIAR, waitForAccusation } from './accusation.ts';
+import { type DemoPath, demoOnWan, LOOPBACK, parseDemoPath, pathAt } from './demo-path.ts';
 import { whyNoKvm, whyNoLinux } from './kvm-trial.ts';
 import type { LibvirtDemo } from './libvirt-demo.ts';
 import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
 
 export async function demo(options: DemoCommandOptions): Promise<void> {
-  const say = (line: string) => process.stderr.write(`${line}\n`);
-  const wanted = demoOptions(options);
+  const report = (line: string) => process.stderr.write(`${line}\n`);
+  const requestedOptions = demoOptions(options);
   if (options.inside === undefined) warnOfPostcopy(options);
   // The hosts of the libvirt demo make their own network.
-  if (wanted.guest === 'libvirt') return await demoOver(libvirtPath(wanted), wanted, options, say);
-  if (wanted.mode === 'internet' && options.inside === undefined) {
-    const { size, dirtyRate } = defaultsOf(wanted);
+  if (requestedOptions.guest === 'libvirt')
+    return await runDemoOverPath(libvirtPath(requestedOptions), requestedOptions, options, report);
+  if (requestedOptions.mode === 'internet' && options.inside === undefined) {
+    const { size, dirtyRate } = defaultsOf(requestedOptions);
     if (options.size === undefined)
-      say(`internet mode: the VM has ${size}; change that with --size`);
-    if (options.dirtyRate === undefined) say(`internet mode: the guest writes ${dirtyRate}`);
-    const ran = await demoOnWan(argumentsOf(wanted, options));
+      report(`internet mode: the VM has ${size}; change that with --size`);
+    if (options.dirtyRate === undefined) report(`internet mode: the guest writes ${dirtyRate}`);
+    const ran = await demoOnWan(argumentsOf(requestedOptions, options));
     if ('exitCode' in ran) {
       process.exitCode = ran.exitCode;
       return;
     }
-    say(`internet mode on loopback, without a WAN: ${ran.whyNot}`);
+    report(`internet mode on loopback, without a WAN: ${ran.whyNot}`);
   }
-  const path = options.inside === undefined ? nearPath(wanted) : pathInside(options.inside);
-  await demoOver(path, wanted, options, say);
+  const path =
+    options.inside === undefined ? localDemoPath(requestedOptions) : parseDemoPath(options.inside);
+  await runDemoOverPath(path, requestedOptions, options, report);
 }
 
 /**
@@ -55,10 +57,17 @@ export async function demo(options: DemoCommandOptions): Promise<void> {
  * WAN.
  */
 function argumentsOf(
-  { transport, allowPostcopy, disk, electionMs, isTrusting, ...wanted }: Wanted,
+  {
+    transport,
+    allowPostcopy,
+    disk,
+    electionMs,
+    isTrusting,
+    ...requestedOptions
+  }: RequestedDemoOptions,
   { json, requireTransport }: DemoCommandOptions,
 ) {
-  const { guest, mode, profile, memoryBytes, dirtyBytesPerSec } = wanted;
+  const { guest, mode, profile, memoryBytes, dirtyBytesPerSec } = requestedOptions;
   const sizes = ['--size', `${memoryBytes}`, '--dirty-rate', `${dirtyBytesPerSec}`];
   return [
     '--guest',
@@ -68,7 +77,7 @@ function argumentsOf(
     '--profile',
     profile,
     ...sizes,
-    ...(guest === 'qemu' ? ['--accel', wanted.accel] : []),
+    ...(guest === 'qemu' ? ['--accel', requestedOptions.accel] : []),
     ...(allowPostcopy ? ['--allow-postcopy'] : []),
     ...(disk ? ['--disk'] : []),
     ...['--transport', transport, '--election-ms', `${electionMs}`],
@@ -78,11 +87,11 @@ function argumentsOf(
   ];
 }
 
-async function demoOver(
+async function runDemoOverPath(
   path: DemoPath,
-  wanted: Wanted,
+  requestedOptions: RequestedDemoOptions,
   options: JsonOption,
-  say: (line: string) => void,
+  report: (line: string) => void,
 ): Promise<void> {
   let cluster: Pick<DemoCluster, 'clients' | 'stop'> | null = null;
   let watch: TickWatch | null = null;
@@ -97,29 +106,30 @@ async function demoOver(
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
   const display = showMigration();
   try {
-    const { guest, memoryBytes, dirtyBytesPerSec } = wanted;
+    const { guest, memoryBytes, dirtyBytesPerSec } = requestedOptions;
     let guestOptions: object = { memoryBytes, dirtyBytesPerSec };
     // Loopback stands in for a trusted datacenter network, so frames are checksummed but not
     // encrypted.
-    const { transport, requireTransport, electionMs, isTrusting } = wanted;
-    const encryption = isTrusting && wanted.mode === 'datacenter' ? 'off' : 'on';
+    const { transport, requireTransport, electionMs, isTrusting } = requestedOptions;
+    const encryption = isTrusting && requestedOptions.mode === 'datacenter' ? 'off' : 'on';
     let qemuArguments: readonly string[] = [];
     let settings: Readonly<Record<string, unknown>> = {
       // Log errors only, or each agent would warn that encryption is off.
       log: { level: 'error' },
       group: { electionMs, ...(isTrusting ? {} : { consensus: 'pbft' }) },
-      link: { mode: wanted.mode, encryption, transport, requireTransport },
+      link: { mode: requestedOptions.mode, encryption, transport, requireTransport },
     };
     let choice: AcceleratorChoice | null = null;
     if (guest === 'qemu') {
       const qemu = await demoQemu();
-      choice = await chooseAccelerator(wanted, {
+      choice = await chooseAccelerator(requestedOptions, {
         firmware: () => whyNoKvm(qemu, signal),
         linux: () => whyNoLinux(signal),
       });
       signal.throwIfAborted();
-      say(`accelerator: ${describeAccelerator(choice)}`);
-      if (choice.system === 'linux') qemuArguments = (await linuxGuest(wanted, choice.accel)).args;
+      report(`accelerator: ${describeAccelerator(choice)}`);
+      if (choice.system === 'linux')
+        qemuArguments = (await linuxGuest(requestedOptions, choice.accel)).args;
       settings = { ...settings, qemu };
     }
     signal.throwIfAborted();
@@ -127,8 +137,8 @@ async function demoOver(
     let libvirt: LibvirtDemo | null = null;
     if (guest === 'libvirt') {
       const { startLibvirtDemo } = await import('./libvirt-demo.ts');
-      const network = wanted.mode === 'internet' ? 'wan' : 'loopback';
-      libvirt = await startLibvirtDemo(wanted, { settings, signal, network });
+      const network = requestedOptions.mode === 'internet' ? 'wan' : 'loopback';
+      libvirt = await startLibvirtDemo(requestedOptions, { settings, signal, network });
       ({ cluster, watch } = libvirt);
       choice = EMULATED_DOMAIN;
       signal.throwIfAborted();
@@ -137,27 +147,38 @@ async function demoOver(
       local = await startDemoCluster({ settings, signal, ...path.cluster, ...liar });
       cluster = local;
       if (choice?.system === 'firmware') {
-        qemuArguments = await firmwareGuest(join(local.directory, 'firmware.bin'), wanted);
+        qemuArguments = await firmwareGuest(
+          join(local.directory, 'firmware.bin'),
+          requestedOptions,
+        );
       }
       if (guest === 'qemu') {
-        const disks = wanted.disk ? diskArguments(local.directory) : [];
+        const disks = requestedOptions.disk ? diskArguments(local.directory) : [];
         guestOptions = { args: [...qemuArguments, ...disks] };
         watch = new TickWatch(local.dataDirs);
       }
     }
-    say(`between the hosts: ${path.describe}`);
-    const scenario = { ...wanted, guestOptions, watch, say, onProgress: display.update };
-    const moved = {
+    report(`between the hosts: ${path.describe}`);
+    const scenario = {
+      ...requestedOptions,
+      guestOptions,
+      watch,
+      report,
+      onProgress: display.update,
+    };
+    const migrationSummary = {
       ...(await runDemo(cluster, { ...scenario, start: libvirt?.start })),
       path: path.describe,
       ...(choice ?? NO_VM),
     };
     const document =
-      isTrusting || local === null ? moved : { ...moved, ...(await accusationIn(local)) };
+      isTrusting || local === null
+        ? migrationSummary
+        : { ...migrationSummary, ...(await waitForAccusation(local)) };
     display.stop();
-    for (const line of (await libvirt?.askVirsh()) ?? []) say(line);
+    for (const line of (await libvirt?.askVirsh()) ?? []) report(line);
     printResult(options, document, describeDemo(document, choice));
-    if (watch?.fault) say(`the guest's serial port: ${watch.fault}`);
+    if (watch?.fault) report(`the guest's serial port: ${watch.fault}`);
     const disks = [...document.disks, ...(document.back?.disks ?? [])];
     const areDisksEqual = disks.every(({ verified }) => verified);
     const isEqual = (document.verified || document.postcopy) && areDisksEqual;
@@ -181,11 +202,11 @@ const EMULATED_DOMAIN: AcceleratorChoice = {
   accelReason: 'the hosts of the libvirt demo have no /dev/kvm',
 };
 
-function libvirtPath({ mode }: Wanted): DemoPath {
+function libvirtPath({ mode }: RequestedDemoOptions): DemoPath {
   return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK;
 }
 
-type Wanted = RequestedAccelerator &
+type RequestedDemoOptions = RequestedAccelerator &
   Pick<
     DemoOptions,
     'guest' | 'mode' | 'profile' | 'memoryBytes' | 'dirtyBytesPerSec' | 'allowPostcopy' | 'disk'
@@ -198,9 +219,9 @@ type Wanted = RequestedAccelerator &
   };
 
 /** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
-function nearPath({ transport, requireTransport }: Wanted): DemoPath {
+function localDemoPath({ transport, requireTransport }: RequestedDemoOptions): DemoPath {
   if (transport !== 'rdma') return LOOPBACK;
-  const absent = rdmaAbsent();
+  const absent = rdmaUnavailableReason();
   const address = absent === null ? rdmaAddress() : null;
   if (address !== null) return pathAt(address);
   if (!requireTransport) return LOOPBACK;
@@ -223,30 +244,35 @@ const DEFAULTS = {
   internet: { size: '256MiB', dirtyRate: '512KiB/s' },
 } as const;
 
-function defaultsOf({ guest, mode }: Pick<Wanted, 'guest' | 'mode'>): {
+function defaultsOf({ guest, mode }: Pick<RequestedDemoOptions, 'guest' | 'mode'>): {
   readonly size: string;
   readonly dirtyRate: string;
 } {
   return DEFAULTS[mode === 'internet' ? mode : guest];
 }
 
-function demoOptions(options: DemoCommandOptions): Wanted {
+function demoOptions(options: DemoCommandOptions): RequestedDemoOptions {
   const { guest } = options;
   const mode = LINK_MODES.find((each) => each === options.mode);
   if (guest !== 'memory' && guest !== 'qemu' && guest !== 'libvirt')
-    throw wrong('--guest', guest, 'memory, qemu, libvirt');
+    throw invalidOptionError('--guest', guest, 'memory, qemu, libvirt');
   if (guest === 'libvirt' && (options.trust === 'none' || options.transport === 'rdma'))
-    throw wrong('--guest', guest, 'memory or qemu, with --trust none or --transport rdma');
-  if (mode === undefined) throw wrong('--mode', options.mode, LINK_MODES.join(', '));
+    throw invalidOptionError(
+      '--guest',
+      guest,
+      'memory or qemu, with --trust none or --transport rdma',
+    );
+  if (mode === undefined) throw invalidOptionError('--mode', options.mode, LINK_MODES.join(', '));
   const { size, dirtyRate } = { ...defaultsOf({ guest, mode }), ...options };
   const memoryBytes = parseBytes(size);
   const leastBytes = guest === 'memory' ? 2 ** 20 : 128 * 2 ** 20;
-  if (memoryBytes < leastBytes) throw wrong('--size', size, `${formatBytes(leastBytes)} or more`);
+  if (memoryBytes < leastBytes)
+    throw invalidOptionError('--size', size, `${formatBytes(leastBytes)} or more`);
   // This machine holds both the source and the destination VM. Outside datacenter mode, a QEMU VM
   // may need one more copy of its pages on each side.
   const mostBytes = freemem() / (guest !== 'memory' && mode !== 'datacenter' ? 4 : 2);
   if (memoryBytes > mostBytes) {
-    throw wrong(
+    throw invalidOptionError(
       '--size',
       size,
       `${formatBytes(mostBytes)} or less, given the free memory of this machine`,
@@ -254,21 +280,25 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   }
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile) ?? 'v3';
   const { allowPostcopy = false, disk = false } = options;
-  if (disk && guest === 'memory') throw wrong('--guest', guest, 'qemu, with --disk');
+  if (disk && guest === 'memory') throw invalidOptionError('--guest', guest, 'qemu, with --disk');
   if (options.accel !== undefined && guest !== 'qemu') {
-    throw wrong('--guest', guest, 'qemu, with --accel');
+    throw invalidOptionError('--guest', guest, 'qemu, with --accel');
   }
-  if (disk && allowPostcopy) throw wrong('--disk', 'with post-copy', 'one of the two');
+  if (disk && allowPostcopy) throw invalidOptionError('--disk', 'with post-copy', 'one of the two');
   if (allowPostcopy && guest !== 'qemu')
-    throw wrong('--guest', guest, 'qemu, with --allow-postcopy');
+    throw invalidOptionError('--guest', guest, 'qemu, with --allow-postcopy');
   const { transport, requireTransport = false } = options;
   if (requireTransport && transport !== 'rdma') {
-    throw wrong('--transport', transport, 'rdma, with --require-transport');
+    throw invalidOptionError('--transport', transport, 'rdma, with --require-transport');
   }
   const electionMs = Number(options.electionMs);
   const { min, max } = ELECTION_MS;
   if (!(Number.isInteger(electionMs) && electionMs >= min && electionMs <= max)) {
-    throw wrong('--election-ms', options.electionMs, `a whole number from ${min} to ${max}`);
+    throw invalidOptionError(
+      '--election-ms',
+      options.electionMs,
+      `a whole number from ${min} to ${max}`,
+    );
   }
   const dirtyBytesPerSec = parseBytes(dirtyRate);
   const rest = { profile, memoryBytes, dirtyBytesPerSec, allowPostcopy, disk };
@@ -280,7 +310,7 @@ function demoOptions(options: DemoCommandOptions): Wanted {
   return { guest, mode, ...rest, ...vm, transport, requireTransport, electionMs, isTrusting };
 }
 
-function wrong(option: string, value: string, allowed: string): DwcpError {
+function invalidOptionError(option: string, value: string, allowed: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `${option} cannot be "${value}"`, {
     hint: `Allowed: ${allowed}.`,
   });
@@ -303,9 +333,13 @@ function describeDisk({ name, usedBytes, wireBytes, verified }: MovedDisk): stri
   return `disk       ${name}, ${formatBytes(usedBytes)}, ${formatBytes(wireBytes)} sent: ${verdict}`;
 }
 
-function describeBack({ totalMs, wireBytes, disks }: NonNullable<DemoDocument['back']>): string {
-  const move = `and back   ${(totalMs / 1000).toFixed(2)} s, ${formatBytes(wireBytes)} sent`;
-  return [move, ...disks.map(describeDisk)].join('\n');
+function describeReturnMigration({
+  totalMs,
+  wireBytes,
+  disks,
+}: NonNullable<DemoDocument['back']>): string {
+  const migrationLine = `and back   ${(totalMs / 1000).toFixed(2)} s, ${formatBytes(wireBytes)} sent`;
+  return [migrationLine, ...disks.map(describeDisk)].join('\n');
 }
 
 function describeAccusation({ accused, offence, evidence }: Partial<Accusation>): string[] {
@@ -333,6 +367,6 @@ function describeDemo(
     `verified   ${verdictOf(document)}`,
     ...describeAccusation(document),
     ...document.disks.map(describeDisk),
-    ...(document.back === null ? [] : [describeBack(document.back)]),
+    ...(document.back === null ? [] : [describeReturnMigration(document.back)]),
   ].join('\n');
 }

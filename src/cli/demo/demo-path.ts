@@ -38,7 +38,7 @@ const MBIT = 1e6;
 /** Shells report death by a signal as 128 plus the signal's number. */
 const EXIT_SIGNALLED = 128;
 
-export function pathInside(json: string): DemoPath {
+export function parseDemoPath(json: string): DemoPath {
   const { describe, addresses, enterB } = JSON.parse(json) as Inside;
   return {
     describe,
@@ -77,8 +77,15 @@ async function runInside(wan: Wan, args: readonly string[]): Promise<number> {
   const inside: Inside = { describe, addresses, enterB: enter.b };
   const program = process.argv[1];
   assert(program !== undefined, 'a command line runs a program');
-  const own = [process.execPath, program, 'demo', ...args, '--inside', JSON.stringify(inside)];
-  const [first = '', ...rest] = [...enter.a, ...own];
+  const ownCommand = [
+    process.execPath,
+    program,
+    'demo',
+    ...args,
+    '--inside',
+    JSON.stringify(inside),
+  ];
+  const [first = '', ...rest] = [...enter.a, ...ownCommand];
   const child = spawn(first, rest, {
     stdio: 'inherit',
     env: { ...process.env, DWCP_NO_SETUP: '1' },

@@ -6,7 +6,7 @@ import { sign } from 'node:crypto';
 import type { Tamper } from '../../actors/pbft/open.ts';
 import { decodeMessage, encodeMessage } from '../../actors/pbft/wire.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
-import { decodeStatement, domainIn, encodeStatement } from '../../protocols/pbft/statement.ts';
+import { decodeDomain, decodeStatement, encodeStatement } from '../../protocols/pbft/statement.ts';
 import type { MemberId } from '../../protocols/pbft/types.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 
@@ -16,10 +16,12 @@ export function equivocator(group: string, self: MemberId, deceived: readonly st
   return (privateKey) => (peer, body) => {
     const message = decodeMessage(group, body);
     if (message?.type !== 'said' || !deceived.includes(peer)) return [body];
-    const domain = domainIn(message.signed.statement);
-    const word = domain === null ? null : decodeStatement(domain, message.signed.statement);
-    if (domain === null || word?.member !== self || !('vote' in word.body)) return [body];
-    const { type, vote } = word.body;
+    const domain = decodeDomain(message.signed.statement);
+    const decodedStatement =
+      domain === null ? null : decodeStatement(domain, message.signed.statement);
+    if (domain === null || decodedStatement?.member !== self || !('vote' in decodedStatement.body))
+      return [body];
+    const { type, vote } = decodedStatement.body;
     if (type === 'checkpoint') return [body];
     const lie = { member: self, body: { type, vote: { ...vote, digest } } };
     const statement = encodeStatement(domain, lie);

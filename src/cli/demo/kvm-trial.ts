@@ -75,9 +75,11 @@ function boot({ qemu, args, sign, withinMs, signal }: Boot): Promise<string | nu
   });
   return new Promise((resolve) => {
     child.once('close', () => {
-      const said = errors.split('\n').find((line) => line !== '' && !line.includes('warning:'));
+      const errorText = errors
+        .split('\n')
+        .find((line) => line !== '' && !line.includes('warning:'));
       const end = child.killed ? `no sign of life within ${withinMs / 1000} s` : 'QEMU exited';
-      resolve(hasBooted ? null : (said ?? end));
+      resolve(hasBooted ? null : (errorText ?? end));
     });
   });
 }

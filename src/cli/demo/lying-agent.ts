@@ -1,20 +1,20 @@
 /** A dishonest `dwcp agent`, which sends conflicting votes and claims other hosts' VMs. */
 import { Command } from 'commander';
-import { realParts } from '../../actors/assembly/real-parts.ts';
+import { realDependencies } from '../../actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from '../../actors/assembly/start.ts';
 import { groupOf } from '../../actors/consensus/engine.ts';
 import { votersOf } from '../../actors/consensus/voters.ts';
-import { pbftParts } from '../../actors/pbft/open.ts';
+import { createPbftDependencies } from '../../actors/pbft/open.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { sha256Hex } from '../../system/sha256.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { addAgentCommand } from '../commands/agent.ts';
 import { type Library, loadLibrary } from '../library.ts';
 import { equivocator } from './equivocator.ts';
 
 /** The host that gets the false votes. */
-const DECEIVED = 'b';
+const DECEIVED_HOST = 'b';
 const CLAIM_EVERY_MS = 300;
 const TIMEOUT_MS = 5_000;
 
@@ -25,16 +25,16 @@ async function lyingLibrary(): Promise<Library> {
     startNode: async (options) => {
       const disk = new NodeDisk(options.dataDir);
       return await startNodeFrom(options, {
-        ...realParts(options),
+        ...realDependencies(options),
         onSpawned: ({ ownership }) => claimAll(options.id, ownership),
         makePbft: () => ({
           open: (storage, identity) => {
             const members = votersOf(options);
             const self = members.indexOf(options.id) + 1;
-            const tamper = equivocator(groupOf(members, sha256Hex), self, [DECEIVED]);
-            return pbftParts({ disk, storage, identity }, tamper);
+            const tamper = equivocator(groupOf(members, sha256Hex), self, [DECEIVED_HOST]);
+            return createPbftDependencies({ disk, storage, identity }, tamper);
           },
-          close: () => promised<void>((done) => disk.close(done)),
+          close: () => toPromise<void>((done) => disk.close(done)),
         }),
       });
     },

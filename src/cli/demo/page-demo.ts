@@ -9,19 +9,19 @@ import { Carousel } from '../../lab/carousel.ts';
 import { startDemoCluster } from '../../lab/cluster.ts';
 import { cleanedUp } from '../../lab/interruption.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
-import { whole } from '../../util/input/number.ts';
+import { integerInRange } from '../../util/input/number.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import type { DemoCommandOptions } from '../commands/demo.ts';
 import { printResult } from '../output.ts';
 
 const GUEST = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
-const HOMES = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
-const CIRCLING = ['web', 'db'];
+const INITIAL_HOSTS = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
+const MIGRATING_VMS = ['web', 'db'];
 const REST_MS = 2000;
 
 export async function pageDemo(options: DemoCommandOptions): Promise<void> {
-  const seconds = accept(whole({ min: 1, max: 86_400 }), '--page', options.page);
-  const say = (line: string) => process.stderr.write(`${line}\n`);
+  const seconds = validateInput(integerInRange({ min: 1, max: 86_400 }), '--page', options.page);
+  const report = (line: string) => process.stderr.write(`${line}\n`);
   const ending = new AbortController();
   const starting = startDemoCluster({
     signal: ending.signal,
@@ -38,23 +38,23 @@ export async function pageDemo(options: DemoCommandOptions): Promise<void> {
   await cleanedUp(stop, async () => {
     const cluster = await starting;
     const carousel = new Carousel(cluster);
-    for (const [vm, host] of Object.entries(HOMES)) await carousel.board(vm, host, GUEST);
+    for (const [vm, host] of Object.entries(INITIAL_HOSTS)) await carousel.board(vm, host, GUEST);
     const url = await carousel.client('a').openPage();
     const config = join(cluster.directory, 'a.yaml');
-    say(
+    report(
       `web and db keep migrating for ${seconds} s, or until Ctrl-C; migrate mail and wiki from the web UI`,
     );
-    say(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
+    report(`the link works once, within a minute; for another: npx dwcp ui --config ${config}`);
     printResult(options, { url, config }, url);
     const endMs = performance.now() + seconds * 1000;
     const circle = async (vm: string): Promise<void> => {
       while (performance.now() < endMs && !ending.signal.aborted) {
         const outcome = await turnOf(carousel, vm);
-        if (!ending.signal.aborted) say(`${vm}: ${outcome}`);
+        if (!ending.signal.aborted) report(`${vm}: ${outcome}`);
         await delay(REST_MS);
       }
     };
-    await Promise.all(CIRCLING.map(circle));
+    await Promise.all(MIGRATING_VMS.map(circle));
   });
 }
 

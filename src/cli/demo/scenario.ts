@@ -27,7 +27,7 @@ const POLL_MS = 50;
 const APPLIED_WITHIN_MS = 60_000;
 /** How long the VM runs its workload before and after the migration. */
 const WORK_MS = 1_000;
-const WORK_LOOKS_MAX = 15;
+const WORK_POLLS_MAX = 15;
 const POSTCOPY = { allowPostcopy: true } as const;
 const COPY_DISKS = { disks: 'copy' } as const;
 
@@ -49,7 +49,7 @@ export interface DemoOptions {
    * VM.
    */
   readonly watch: WorkloadWatch | null;
-  readonly say: (line: string) => void;
+  readonly report: (line: string) => void;
   readonly onProgress: (progress: MigrationProgress) => void;
   /** How long to wait until both hosts have applied the ownership change. Default: one minute. */
   readonly appliedWithinMs?: number;
@@ -119,16 +119,16 @@ export interface DemoDocument {
 
 export async function runDemo(cluster: DemoClients, options: DemoOptions): Promise<DemoDocument> {
   const source = clientOf(cluster, 'a');
-  options.say(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
+  options.report(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
   const { watch } = options;
-  await grouped(cluster);
+  await waitForLeader(cluster);
   await (options.start?.() ?? started(source, options));
-  const { mode } = await linkTo(cluster, 'a', 'b');
+  const { mode } = await waitForLink(cluster, 'a', 'b');
   await watch?.ready();
-  options.say(`VM "${GUEST}" is running on a; migrating it to b`);
+  options.report(`VM "${GUEST}" is running on a; migrating it to b`);
   await delay(WORK_MS);
   watch?.reset();
-  const before = await theOwner(cluster, watch);
+  const before = await findSoleOwner(cluster, watch);
   const owned = await ownerInLog(cluster, before.node, options);
   const receipt = await source.migrate(
     GUEST,
@@ -140,27 +140,27 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
     },
     options.onProgress,
   );
-  const after = await ownerAtWork(cluster, watch);
+  const after = await waitForWorkingOwner(cluster, watch);
   const now = await ownerInLog(cluster, after.node, options);
   const owner = { before: owned.owner, after: now.owner, epoch: now.epoch };
-  const peer = await linkTo(cluster, 'a', 'b');
+  const peer = await waitForLink(cluster, 'a', 'b');
   const document = describe(options, mode, receipt, before, after, owner, peer);
-  return options.disk ? await withWayBack(cluster, options, document) : document;
+  return options.disk ? await runWithReturnMigration(cluster, options, document) : document;
 }
 
-async function withWayBack(
+async function runWithReturnMigration(
   cluster: DemoClients,
   options: DemoOptions,
   document: DemoDocument,
 ): Promise<DemoDocument> {
-  options.say('migrating it back, copying only the disk blocks written since');
-  const wishes = { to: 'a', profile: options.profile, ...COPY_DISKS } as const;
+  options.report('migrating it back, copying only the disk blocks written since');
+  const migrateOptions = { to: 'a', profile: options.profile, ...COPY_DISKS } as const;
   const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
     GUEST,
-    { ...wishes, ...verification(document.mode) },
+    { ...migrateOptions, ...verification(document.mode) },
     options.onProgress,
   );
-  const after = await ownerAtWork(cluster, options.watch);
+  const after = await waitForWorkingOwner(cluster, options.watch);
   const invariantHeld = after.workload?.invariantHeld ?? null;
   const workload = { ...document.workload, invariantHeld };
   return { ...document, workload, back: { totalMs, wireBytes, verified, disks } };
@@ -179,7 +179,7 @@ function verification(mode: string): { readonly verify?: 'after' } {
  * repeat after a timeout on a slow machine. If no leader appears it returns anyway, and starting
  * the VM reports the cause.
  */
-async function grouped({ clients }: DemoClients): Promise<void> {
+async function waitForLeader({ clients }: DemoClients): Promise<void> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
   for (const client of clients.values()) {
     while (!(await knowsLeader(client)) && performance.now() < deadlineMs) await delay(POLL_MS);
@@ -219,21 +219,21 @@ async function ownerInLog(
   { appliedWithinMs = APPLIED_WITHIN_MS }: DemoOptions,
 ): Promise<VmOwner> {
   const deadlineMs = performance.now() + appliedWithinMs;
-  let seen: readonly (VmOwner | undefined)[] = [];
+  let observedOwners: readonly (VmOwner | undefined)[] = [];
   while (performance.now() < deadlineMs) {
     const statuses = await Promise.all(['a', 'b'].map((node) => clientOf(cluster, node).status()));
-    seen = statuses.map(({ owners }) => owners.find(({ vm }) => vm === GUEST));
-    const [one, other] = seen;
+    observedOwners = statuses.map(({ owners }) => owners.find(({ vm }) => vm === GUEST));
+    const [one, other] = observedOwners;
     const isAgreed = one !== undefined && one.owner === other?.owner && one.epoch === other.epoch;
     if (isAgreed && one.owner === runsOn) return one;
     await delay(POLL_MS);
   }
-  const said = seen.map((each) =>
+  const owners = observedOwners.map((each) =>
     each ? `${each.owner} (ownership version ${each.epoch})` : 'nobody',
   );
   throw new DwcpError(
     'ERR_DWCP_GUEST_STATE',
-    `the demo hosts do not both record where VM "${GUEST}" is: it runs on host ${runsOn}, but the cluster lists its owner as ${said.join(' according to host a, and as ')} according to host b`,
+    `the demo hosts do not both record where VM "${GUEST}" is: it runs on host ${runsOn}, but the cluster lists its owner as ${owners.join(' according to host a, and as ')} according to host b`,
     { hint: SEE_LOG },
   );
 }
@@ -245,7 +245,7 @@ interface Owner {
 }
 
 /** Asks every agent where the VM runs, and throws unless exactly one host runs it. */
-async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Promise<Owner> {
+async function findSoleOwner(cluster: DemoClients, watch: WorkloadWatch | null): Promise<Owner> {
   const owners: Owner[] = [];
   for (const [node, client] of cluster.clients) {
     for (const guest of await client.guests()) {
@@ -264,11 +264,14 @@ async function theOwner(cluster: DemoClients, watch: WorkloadWatch | null): Prom
 }
 
 /** Waits until the VM's workload has made progress, then returns its owner. */
-async function ownerAtWork(cluster: DemoClients, watch: DemoOptions['watch']): Promise<Owner> {
-  const { workload } = await theOwner(cluster, watch);
-  for (let look = 0; look < WORK_LOOKS_MAX; look += 1) {
+async function waitForWorkingOwner(
+  cluster: DemoClients,
+  watch: DemoOptions['watch'],
+): Promise<Owner> {
+  const { workload } = await findSoleOwner(cluster, watch);
+  for (let attempt = 0; attempt < WORK_POLLS_MAX; attempt += 1) {
     await delay(WORK_MS);
-    const after = await theOwner(cluster, watch);
+    const after = await findSoleOwner(cluster, watch);
     if (workload === null || after.workload === null) return after;
     if (after.workload.operations > workload.operations) return after;
   }
@@ -328,7 +331,7 @@ function describe(
   };
 }
 
-async function linkTo(cluster: DemoClients, from: string, to: string): Promise<PeerStatus> {
+async function waitForLink(cluster: DemoClients, from: string, to: string): Promise<PeerStatus> {
   const deadlineMs = performance.now() + LINK_WITHIN_MS;
   while (performance.now() < deadlineMs) {
     const { peers } = await clientOf(cluster, from).status();

@@ -1,17 +1,17 @@
 /** Checks the data directory, which holds an agent's durable records. */
 import { dirname, resolve } from 'node:path';
 import { formatBytes } from '../../util/units.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** The records are small, but logs and the output of crashed VMs use the same disk. */
 const FREE_WANTED_BYTES = 2 ** 30;
 /** TMPFS_MAGIC and RAMFS_MAGIC of linux/magic.h. */
-const FORGETFUL: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
+const VOLATILE_FILE_SYSTEMS: ReadonlySet<number> = new Set([0x01021994, 0x858458f6]);
 
 export function probeDataDirectory(host: DoctorHost, dataDir: string): Finding {
   const name = 'data directory';
-  const place = existingPart(host, resolve(dataDir));
+  const place = nearestExistingPath(host, resolve(dataDir));
   const value = place === resolve(dataDir) ? place : `${dataDir} (to be made in ${place})`;
   const system = host.fileSystem(place);
   if (system === null || host.access(place) !== 'usable') {
@@ -22,7 +22,7 @@ export function probeDataDirectory(host: DoctorHost, dataDir: string): Finding {
     );
   }
   const free = `${value}: ${formatBytes(system.freeBytes)} free`;
-  if (FORGETFUL.has(system.type)) {
+  if (VOLATILE_FILE_SYSTEMS.has(system.type)) {
     return warning(
       name,
       `${free}, in memory: a reboot would lose the record of who owns each VM`,
@@ -30,12 +30,12 @@ export function probeDataDirectory(host: DoctorHost, dataDir: string): Finding {
     );
   }
   return system.freeBytes >= FREE_WANTED_BYTES
-    ? fine(name, free)
+    ? okFinding(name, free)
     : warning(name, free, `Free at least ${formatBytes(FREE_WANTED_BYTES)} there, or use another.`);
 }
 
-function existingPart(host: DoctorHost, path: string): string {
+function nearestExistingPath(host: DoctorHost, path: string): string {
   return host.fileSystem(path) !== null || dirname(path) === path
     ? path
-    : existingPart(host, dirname(path));
+    : nearestExistingPath(host, dirname(path));
 }

@@ -9,7 +9,7 @@ export interface Finding {
   readonly required: boolean;
 }
 
-export function fine(name: string, value: string): Finding {
+export function okFinding(name: string, value: string): Finding {
   return { name, status: 'ok', value, fix: null, required: false };
 }
 

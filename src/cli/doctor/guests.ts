@@ -1,7 +1,7 @@
 /** Checks QEMU and KVM, to find out which VMs this host can run and migrate. */
 import { fileURLToPath } from 'node:url';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const SCRIPT = fileURLToPath(new URL('../../../../scripts/qemu.mjs', import.meta.url));
@@ -23,15 +23,15 @@ export function probeGuests(host: DoctorHost): readonly Finding[] {
 
 function probeSwtpm(host: DoctorHost): Finding {
   const { succeeded, output } = host.run({ command: 'swtpm', args: ['--version'] });
-  if (succeeded) return fine('swtpm', /version ([\d.]+)/.exec(output)?.[1] ?? 'installed');
+  if (succeeded) return okFinding('swtpm', /version ([\d.]+)/.exec(output)?.[1] ?? 'installed');
   const value = 'not installed; a VM with a TPM can neither start here nor migrate here';
   return missing('swtpm', value, 'apt-get install swtpm');
 }
 
 /** The QEMU that the demo and the tests would use. Nothing is downloaded. */
 function findQemu(host: DoctorHost): Qemu | null {
-  const found = host.run({ command: process.execPath, args: [SCRIPT, '--present'] });
-  return found.succeeded ? (JSON.parse(found.output) as Qemu | null) : null;
+  const presenceCheck = host.run({ command: process.execPath, args: [SCRIPT, '--present'] });
+  return presenceCheck.succeeded ? (JSON.parse(presenceCheck.output) as Qemu | null) : null;
 }
 
 /** The probe creates a virtual CPU, because inside a VM /dev/kvm may open and still not work. */
@@ -61,7 +61,7 @@ function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
     environment: qemu.env,
   });
   if (succeeded && /"enabled": (?:true|"kvm")/.test(output))
-    return fine('kvm', 'QEMU created a virtual CPU');
+    return okFinding('kvm', 'QEMU created a virtual CPU');
   const why = errors.split('\n')[0] || 'QEMU did not say why';
   return warning(
     'kvm',
@@ -81,9 +81,9 @@ function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
       ? ''
       : `; "${FETCH}" prints binary, args and env for an agent's qemu: section`;
   const value = `${qemu.version} (${qemu.binary}${how})`;
-  if (hasKvm) return fine('qemu', value);
+  if (hasKvm) return okFinding('qemu', value);
   const major = Number.parseInt(qemu.version, 10);
   return major >= TCG_MAJOR_MIN
-    ? fine('qemu', `${value}, under emulation`)
+    ? okFinding('qemu', `${value}, under emulation`)
     : warning('qemu', `${value} can lose the VMs it migrates under emulation (TCG)`, FETCH);
 }

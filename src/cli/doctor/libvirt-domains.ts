@@ -2,20 +2,23 @@
 
 import { dirname } from 'node:path';
 import { guardedFileOf, hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
-import { QUESTIONS, uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
+import {
+  parseGuardedUuids,
+  QUESTIONS_PIPE_NAME,
+} from '../../hypervisors/libvirt/real/hook-program.ts';
 import { socketsFor } from '../../hypervisors/libvirt/real/installation.ts';
 import { missingRule } from '../../hypervisors/libvirt/real/stream-socket.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { agentConfigOf } from './agent-config.ts';
 import { probeAllowList } from './allow-list.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost, ProgramEnd } from './host.ts';
 
 export const QEMU_CONF = '/etc/libvirt/qemu.conf';
 /** libvirt calls its migration phases internal, so each release needs a test. */
-const TESTED = ['9.0', '11.3'];
+const TESTED_VERSIONS = ['9.0', '11.3'];
 /** The first release that can undefine a domain and keep its TPM state. */
-const OLDEST = { major: 8, minor: 9 };
+const OLDEST_VERSION = { major: 8, minor: 9 };
 const QEMU_RULES = '/etc/apparmor.d/abstractions/libvirt-qemu';
 const AS_ROOT = 'sudo dwcp doctor --libvirt';
 
@@ -33,7 +36,7 @@ export function probeDomains(host: DoctorHost, configured: string): readonly Fin
     const version = /daemon: (\d+)\.(\d+)/.exec(virsh('version', '--daemon').output);
     if (version === null) continue;
     return [
-      fine('socket', socket),
+      okFinding('socket', socket),
       probeVersion(Number(version[1]), Number(version[2])),
       hook,
       probeOwnership(host),
@@ -53,17 +56,21 @@ export function daemonUnit(host: DoctorHost): string {
 
 function probeVersion(major: number, minor: number): Finding {
   const release = `${major}.${minor}`;
-  if (TESTED.includes(release)) return fine('version', `${release}, which dwcp is tested with`);
-  if (major < OLDEST.major || (major === OLDEST.major && minor < OLDEST.minor)) {
+  if (TESTED_VERSIONS.includes(release))
+    return okFinding('version', `${release}, which dwcp is tested with`);
+  if (
+    major < OLDEST_VERSION.major ||
+    (major === OLDEST_VERSION.major && minor < OLDEST_VERSION.minor)
+  ) {
     return missing(
       'version',
       `${release} is too old for "dwcp vm adopt"`,
-      `Install libvirt ${TESTED[0]} or newer.`,
+      `Install libvirt ${TESTED_VERSIONS[0]} or newer.`,
     );
   }
   return warning(
     'version',
-    `${release} is untested; dwcp is tested with ${TESTED.join(', ')}`,
+    `${release} is untested; dwcp is tested with ${TESTED_VERSIONS.join(', ')}`,
     'Run "dwcp demo --guest libvirt", and migrate an unimportant domain first.',
   );
 }
@@ -71,14 +78,15 @@ function probeVersion(major: number, minor: number): Finding {
 function probeHook(host: DoctorHost, file: string): Finding {
   const program = host.readText(file);
   const dataDir = agentConfigOf(host)?.dataDir;
-  const wanted = dataDir === undefined ? [] : uuidsIn(host.readText(guardedFileOf(dataDir)) ?? '');
-  if (wanted.some((uuid) => !program?.includes(uuid))) {
+  const guardedUuids =
+    dataDir === undefined ? [] : parseGuardedUuids(host.readText(guardedFileOf(dataDir)) ?? '');
+  if (guardedUuids.some((uuid) => !program?.includes(uuid))) {
     const what = `${file} is missing or outdated, so libvirt can start a second copy of a VM; the agent must be able to write it`;
     return missing('hook', what, 'systemctl restart dwcp', true);
   }
   if (program === null) {
     return host.isRoot
-      ? fine('hook', 'none yet: the agent installs it when the cluster adopts a domain')
+      ? okFinding('hook', 'none yet: the agent installs it when the cluster adopts a domain')
       : warning('hook', `${file} is missing or unreadable`, AS_ROOT);
   }
   if (!host.run({ command: 'test', args: ['-x', file] }).succeeded) {
@@ -90,11 +98,11 @@ function probeHook(host: DoctorHost, file: string): Finding {
       true,
     );
   }
-  const guards = `guards ${uuidsIn(program).length} of the cluster's domains`;
+  const guards = `guards ${parseGuardedUuids(program).length} of the cluster's domains`;
   const pipes = /^pipes='?(.*?)'?$/m.exec(program)?.[1]?.replaceAll("'\\''", "'");
   // Opening a pipe without blocking fails unless somebody reads it. Nothing is written.
-  const args = [`of=${pipes}/${QUESTIONS}`, 'count=0', 'oflag=nonblock', 'conv=nocreat'];
-  if (host.run({ command: 'dd', args }).succeeded) return fine('hook', guards);
+  const args = [`of=${pipes}/${QUESTIONS_PIPE_NAME}`, 'count=0', 'oflag=nonblock', 'conv=nocreat'];
+  if (host.run({ command: 'dd', args }).succeeded) return okFinding('hook', guards);
   const fix = host.isRoot ? 'systemctl start dwcp' : AS_ROOT;
   return warning('hook', `${guards}, which cannot start here: the agent does not answer`, fix);
 }
@@ -106,7 +114,7 @@ function probeOwnership(host: DoctorHost): Finding {
     host.readText(QEMU_CONF) ?? '',
   );
   if (setting?.[1] !== '0')
-    return fine(name, 'libvirt manages it, and the hook protects shared images');
+    return okFinding(name, 'libvirt manages it, and the hook protects shared images');
   return warning(
     name,
     'dynamic_ownership = 0 keeps domains with a TPM from starting, and dwcp does not need it once every host is upgraded',
@@ -118,7 +126,10 @@ function probeConfinement(host: DoctorHost, virsh: Virsh, runDirectory: string):
   const name = 'confinement';
   const model = /<model>(apparmor|selinux)<\/model>/.exec(virsh('capabilities').output)?.[1];
   if (model === undefined)
-    return fine(name, 'none; a domain that runs under AppArmor or SELinux cannot migrate here');
+    return okFinding(
+      name,
+      'none; a domain that runs under AppArmor or SELinux cannot migrate here',
+    );
   if (model === 'selinux') {
     const fix = 'Migrate an unimportant domain first, and look for denials with: ausearch -m avc';
     return warning(name, 'SELinux, with which dwcp is untested', fix);
@@ -135,5 +146,5 @@ function probeConfinement(host: DoctorHost, virsh: Virsh, runDirectory: string):
       `mkdir -p ${dirname(rules)} && echo ${shellQuote(rule)} >> ${rules}`,
     );
   }
-  return fine(name, "AppArmor; libvirt's own profile allows a migration's socket");
+  return okFinding(name, "AppArmor; libvirt's own profile allows a migration's socket");
 }

@@ -1,8 +1,8 @@
 /** Checks libvirt, and the settings that it needs in order to migrate through a relay. */
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
-import { parsePlaces, placeName } from '../../protocols/relay/place.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { formatEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 import { daemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
 import { probeKernel, probeSharedRam } from './shared-ram.ts';
@@ -18,15 +18,15 @@ type Conf = ReadonlyMap<string, string>;
 
 export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding[] {
   const relayArguments = relayCommandLines(host);
-  const found = [probeDaemon(host), ...probeDomains(host, socket)];
+  const findings = [probeDaemon(host), ...probeDomains(host, socket)];
   const isOnlyRelay = relayArguments.length > 0 && host.readText(DEFAULT_CONFIG_FILE) === null;
-  if (!isOnlyRelay) found.push(...probeSharedRam(host), probeKernel(host));
+  if (!isOnlyRelay) findings.push(...probeSharedRam(host), probeKernel(host));
   // Only `virsh migrate` needs a relay, so a host without one lacks nothing.
-  if (relayArguments.length === 0) return found;
-  found.push(probeRelay(relayArguments));
+  if (relayArguments.length === 0) return findings;
+  findings.push(probeRelay(relayArguments));
   if (host.readText(QEMU_CONF) === null && host.access(QEMU_CONF) === 'denied') {
     return [
-      ...found,
+      ...findings,
       warning(
         'qemu.conf',
         `${QEMU_CONF} is not readable by this user`,
@@ -36,7 +36,7 @@ export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding
   }
   const qemu = confOf(host, QEMU_CONF);
   return [
-    ...found,
+    ...findings,
     probeAddress(qemu, relayArguments),
     probeTls(qemu),
     probeKeepalive(confOf(host, DAEMON_CONF)),
@@ -57,20 +57,23 @@ function probeDaemon(host: DoctorHost): Finding {
     command: 'virsh',
     args: ['--readonly', '-c', 'qemu:///system', 'uri'],
   });
-  if (succeeded) return fine('libvirt', `${virsh.output.trim()} answers`);
+  if (succeeded) return okFinding('libvirt', `${virsh.output.trim()} answers`);
   const why = errors.trim().split('\n').at(-1) || 'no answer';
   return missing('libvirt', why, `systemctl restart ${daemonUnit(host)}`, true);
 }
 
 function probeRelay(args: readonly string[]): Finding {
   const list = (option: string): string => valuesOf(args, option).join(' ') || 'nothing';
-  return fine('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
+  return okFinding('relay', `forwards ${list('--forward')}; accepts ${list('--accept')}`);
 }
 
 function probeAddress(qemu: Conf, relayArguments: readonly string[]): Finding {
   const name = 'migration address';
-  const [told = '', address = ''] = [qemu.get('migration_host'), qemu.get('migration_address')];
-  if (!told.startsWith('127.') || !address.startsWith('127.')) {
+  const [migrationHost = '', address = ''] = [
+    qemu.get('migration_host'),
+    qemu.get('migration_address'),
+  ];
+  if (!migrationHost.startsWith('127.') || !address.startsWith('127.')) {
     return warning(
       name,
       'a migration to this host uses the relay only with --migrateuri and --listen-address',
@@ -80,11 +83,11 @@ function probeAddress(qemu: Conf, relayArguments: readonly string[]): Finding {
   const range = `${address}:${qemu.get('migration_port_min') ?? PORT_MIN}-${qemu.get('migration_port_max') ?? PORT_MAX}`;
   const accepted = new Set(
     valuesOf(relayArguments, '--accept')
-      .flatMap((text) => parsePlaces(text) ?? [])
-      .map(placeName),
+      .flatMap((text) => parseEndpoints(text) ?? [])
+      .map(formatEndpoint),
   );
-  return parsePlaces(range)?.every((place) => accepted.has(placeName(place)))
-    ? fine(name, `sources connect to ${told}, and the relay accepts ${range}`)
+  return parseEndpoints(range)?.every((place) => accepted.has(formatEndpoint(place)))
+    ? okFinding(name, `sources connect to ${migrationHost}, and the relay accepts ${range}`)
     : missing(
         name,
         `QEMUs listen on ${range}, which no relay accepts`,
@@ -100,12 +103,12 @@ function probeTls(qemu: Conf): Finding {
         'forced: the relay can neither compress nor skip known pages',
         `Set migrate_tls_force = 0 in ${QEMU_CONF} if all migrations use the relay, which encrypts.`,
       )
-    : fine('migration tls', 'not forced; the relay encrypts');
+    : okFinding('migration tls', 'not forced; the relay encrypts');
 }
 
 function probeKeepalive(daemon: Conf): Finding {
   const seconds = Number(daemon.get('keepalive_interval') ?? KEEPALIVE_SECONDS);
-  if (seconds <= 0) return fine('keepalive', 'off: libvirtd survives a network outage');
+  if (seconds <= 0) return okFinding('keepalive', 'off: libvirtd survives a network outage');
   const count = Number(daemon.get('keepalive_count') ?? KEEPALIVE_COUNT);
   return warning(
     'keepalive',

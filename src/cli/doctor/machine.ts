@@ -1,6 +1,6 @@
 /** Checks the kernel, CPU, cipher, clock source, process limits and cgroup freezer. */
 import { isKernelTooOld } from '../../hypervisors/vmm/direct/host-tracking.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** CPU features that the native page routines use when available. Each has a slower fallback. */
@@ -31,18 +31,18 @@ export function probeMachine(host: DoctorHost): readonly Finding[] {
 function probeNode(host: DoctorHost): Finding {
   const major = Number(/^v?(\d+)/.exec(host.nodeVersion)?.[1]);
   return major >= 20
-    ? fine('node', host.nodeVersion)
+    ? okFinding('node', host.nodeVersion)
     : missing('node', host.nodeVersion, 'Install Node.js 20 or newer.', true);
 }
 
 function probeKernel(host: DoctorHost): Finding {
-  if (!isKernelTooOld(host.kernelRelease)) return fine('kernel', host.kernelRelease);
+  if (!isKernelTooOld(host.kernelRelease)) return okFinding('kernel', host.kernelRelease);
   const fix = 'Linux 6.7 or newer brings PAGEMAP_SCAN, the cheapest dirty tracking.';
   return warning('kernel', host.kernelRelease, fix);
 }
 
 function probeCores(host: DoctorHost): Finding {
-  return fine('cores', `${host.cpuModels.length} x ${host.cpuModels[0] ?? 'unknown'}`);
+  return okFinding('cores', `${host.cpuModels.length} x ${host.cpuModels[0] ?? 'unknown'}`);
 }
 
 function cpuFlags(host: DoctorHost): ReadonlySet<string> {
@@ -55,7 +55,7 @@ function probeFlags(host: DoctorHost): Finding {
   const has = WANTED_FLAGS.filter((flag) => flags.has(flag));
   const value = has.length === 0 ? 'none that dwcp uses' : has.join(' ');
   return has.includes('sse4_2')
-    ? fine('cpu flags', value)
+    ? okFinding('cpu flags', value)
     : warning(
         'cpu flags',
         value,
@@ -71,7 +71,7 @@ function probeCipher(host: DoctorHost): Finding {
       return index === 0 ? `${name} ${version}, ${rate} per core` : `(${name} ${version}: ${rate})`;
     })
     .join(' ');
-  if (libraries.length > 1 || !cpuFlags(host).has('vaes')) return fine('AES-GCM', value);
+  if (libraries.length > 1 || !cpuFlags(host).has('vaes')) return okFinding('AES-GCM', value);
   const fix =
     'libgcrypt 1.10 or newer may be faster on this CPU: apt-get install libgcrypt20. FIPS mode and DWCP_AES_GCM=openssl rule it out.';
   return warning('AES-GCM', value, fix);
@@ -83,7 +83,7 @@ function probeClock(host: DoctorHost): Finding {
   const available = host.readText(`${CLOCK_SOURCE}/available_clocksource`)?.split(/\s+/) ?? [];
   if (current === null)
     return warning(name, 'the kernel does not say', 'mount -t sysfs sysfs /sys');
-  if (FAST_CLOCKS.has(current)) return fine(name, current);
+  if (FAST_CLOCKS.has(current)) return okFinding(name, current);
   const better = available.find((each) => FAST_CLOCKS.has(each));
   const fix =
     better === undefined
@@ -96,7 +96,7 @@ function probeOpenFiles(host: DoctorHost): Finding {
   const text = host.readText('/proc/self/limits') ?? '';
   const files = /^Max open files\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';
   return files === 'unlimited' || Number(files) >= OPEN_FILES_WANTED
-    ? fine('open files', files)
+    ? okFinding('open files', files)
     : warning('open files', files, `ulimit -n ${OPEN_FILES_WANTED}`);
 }
 
@@ -106,15 +106,15 @@ function probeFreezer(host: DoctorHost): Finding {
   if (host.names('/run/systemd').includes('system')) return probeScope(host, name);
   const fix =
     'Run as root in a writable cgroup v2, or: systemd-run --scope -p Delegate=yes dwcp agent ...';
-  const own = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
-  if (own === undefined)
+  const ownCgroup = /^0::(.*)$/m.exec(host.readText('/proc/self/cgroup') ?? '')?.[1];
+  if (ownCgroup === undefined)
     return warning(name, 'no cgroup v2; VMs stay in the cgroup of the agent', fix);
   const mount = /^\S+ (\S+) cgroup2 /m.exec(host.readText('/proc/mounts') ?? '')?.[1];
   if (mount === undefined)
     return warning(name, 'cgroup v2 not mounted; VMs stay in the cgroup of the agent', fix);
-  const refused = host.tryFreezer(`${mount}${own === '/' ? '' : own}`);
+  const refused = host.tryFreezer(`${mount}${ownCgroup === '/' ? '' : ownCgroup}`);
   return refused === null
-    ? fine(name, 'a test cgroup was created and frozen')
+    ? okFinding(name, 'a test cgroup was created and frozen')
     : warning(name, `refused (${refused}); VMs stay in the cgroup of the agent`, fix);
 }
 
@@ -130,7 +130,7 @@ function probeScope(host: DoctorHost, name: string): Finding {
   ]
     .map((program) => host.run(program))
     .find(({ succeeded }) => !succeeded);
-  if (failure === undefined) return fine(name, 'systemd created a transient scope');
+  if (failure === undefined) return okFinding(name, 'systemd created a transient scope');
   const why = failure.errors.split('\n')[0] || 'no reason given';
   return warning(
     name,

@@ -3,12 +3,12 @@
  * kernel version does not prove that it works.
  */
 
-import { chosenIn, SHMEM_SETTING } from '../../hypervisors/qemu/direct/huge-pages.ts';
+import { readSelectedValue, SHMEM_SETTING } from '../../hypervisors/qemu/direct/huge-pages.ts';
 import { trackingFix, trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { SHARED_RAM } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { KernelTracking } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
-import { type Finding, fine, warning } from './finding.ts';
+import { type Finding, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** The default demo holds 128 MiB at the source and at the destination, beside three agents. */
@@ -27,7 +27,7 @@ function probeDirtyTracking(host: DoctorHost): Finding {
   const name = 'dirty tracking';
   const best = refusalOf(host, 'pagemap-scan');
   if (best === null) {
-    return fine(name, 'pagemap-scan: found exactly the pages that a test wrote');
+    return okFinding(name, 'pagemap-scan: found exactly the pages that a test wrote');
   }
   const second = refusalOf(host, 'soft-dirty');
   return second === null
@@ -47,7 +47,7 @@ function probeDirectPath(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
   const problem = trackingProblem(host);
   return problem === null
-    ? fine(name, `uses the direct path if the RAM is shared: ${SHARED_RAM}`)
+    ? okFinding(name, `uses the direct path if the RAM is shared: ${SHARED_RAM}`)
     : warning(
         name,
         `uses QEMU's migration stream, which is slower: ${problem.reason}`,
@@ -68,7 +68,7 @@ function probeFreeMemory(host: DoctorHost): Finding {
   const available = meminfoBytes(host, 'MemAvailable');
   const value = `${formatBytes(available)} available of ${formatBytes(meminfoBytes(host, 'MemTotal'))}`;
   return available >= MEMORY_WANTED_BYTES
-    ? fine('memory', value)
+    ? okFinding('memory', value)
     : warning('memory', value, 'The default demo holds 128 MiB twice; try: dwcp demo --size 64MiB');
 }
 
@@ -78,21 +78,21 @@ function probeFreeMemory(host: DoctorHost): Finding {
  */
 function probeHugePages(host: DoctorHost): Finding {
   const name = 'huge pages';
-  const setting = chosenIn(host.readText(SHMEM_SETTING) ?? '') ?? 'unsupported';
+  const setting = readSelectedValue(host.readText(SHMEM_SETTING) ?? '') ?? 'unsupported';
   const total = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
   const free = Math.round(meminfoBytes(host, 'HugePages_Free') / 1024);
   const pool = `pool ${free} free of ${total}`;
   const problem = host.tryHugeTmpfs();
-  if (problem === null) return fine(name, `VMs get 2 MiB pages from a private tmpfs; ${pool}`);
+  if (problem === null) return okFinding(name, `VMs get 2 MiB pages from a private tmpfs; ${pool}`);
   const shared = `shared memory ${setting}, ${pool}`;
-  if (SHMEM_HUGE.includes(setting)) return fine(name, `VMs get 2 MiB pages: ${shared}`);
+  if (SHMEM_HUGE.includes(setting)) return okFinding(name, `VMs get 2 MiB pages: ${shared}`);
   const value = `VMs get 4 KiB pages, which are slower, unless they use the pool: ${problem}; ${shared}`;
   const mount = setting === 'never' ? 'Run the agent as root with CAP_SYS_ADMIN, or: ' : '';
   const fix =
     setting === 'unsupported'
       ? 'Boot a kernel with CONFIG_TRANSPARENT_HUGEPAGE=y.'
       : `${mount}echo advise > ${SHMEM_SETTING}`;
-  return total > 0 ? fine(name, value) : warning(name, value, fix);
+  return total > 0 ? okFinding(name, value) : warning(name, value, fix);
 }
 
 /** The locked-memory limit matters only for RDMA, which pins the memory that it registers. */
@@ -103,7 +103,7 @@ function probeLockedMemory(host: DoctorHost): Finding {
   const value = Number.isFinite(bytes) ? formatBytes(bytes) : limit;
   const isEnough = limit === 'unlimited' || host.isRoot;
   if (isEnough || host.names('/sys/class/infiniband').length === 0) {
-    return fine('locked memory', isEnough ? value : `${value}; enough for TCP`);
+    return okFinding('locked memory', isEnough ? value : `${value}; enough for TCP`);
   }
   return warning(
     'locked memory',

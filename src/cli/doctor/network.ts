@@ -1,6 +1,6 @@
 /** Checks TCP settings, MPTCP, RDMA devices, iproute2, and iperf3, which the benchmarks compare against. */
 import { formatBytes } from '../../util/units.ts';
-import { type Finding, fine, missing, warning } from './finding.ts';
+import { type Finding, missing, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const TCP = '/proc/sys/net/ipv4';
@@ -27,8 +27,8 @@ export function probeNetwork(host: DoctorHost): readonly Finding[] {
 /** A user other than root can set only the allowed algorithms, even when more are loaded. */
 function probeCongestionControl(host: DoctorHost): Finding {
   const name = 'congestion control';
-  const available = words(host.readText(`${TCP}/tcp_available_congestion_control`));
-  const allowed = words(host.readText(`${TCP}/tcp_allowed_congestion_control`));
+  const available = splitWords(host.readText(`${TCP}/tcp_available_congestion_control`));
+  const allowed = splitWords(host.readText(`${TCP}/tcp_allowed_congestion_control`));
   const current = host.readText(`${TCP}/tcp_congestion_control`) ?? 'unknown';
   const value = `${available.join(' ')} (default ${current})`;
   const absent = CONGESTION_CONTROLS.filter((each) => !available.includes(each));
@@ -37,7 +37,7 @@ function probeCongestionControl(host: DoctorHost): Finding {
     return warning(name, `${value}: no ${absent.join(', ')}`, load);
   }
   const refused = CONGESTION_CONTROLS.filter((each) => !allowed.includes(each));
-  if (host.isRoot || refused.length === 0) return fine(name, value);
+  if (host.isRoot || refused.length === 0) return okFinding(name, value);
   const all = [...new Set([...allowed, ...CONGESTION_CONTROLS])].join(' ');
   return warning(
     name,
@@ -49,10 +49,12 @@ function probeCongestionControl(host: DoctorHost): Finding {
 /** Checks the upper limit of the kernel's TCP buffer autotuning. */
 function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: string): Finding {
   const name = `${what} buffer`;
-  const [least = '4096', usual = '131072', most = '0'] = words(host.readText(`${TCP}/${knob}`));
+  const [least = '4096', usual = '131072', most = '0'] = splitWords(
+    host.readText(`${TCP}/${knob}`),
+  );
   const value = `net.ipv4.${knob} up to ${formatBytes(Number(most))}`;
   return Number(most) >= BUFFER_WANTED_BYTES
-    ? fine(name, value)
+    ? okFinding(name, value)
     : warning(
         name,
         `${value}: slow on long links`,
@@ -66,7 +68,7 @@ function probeBuffer(host: DoctorHost, knob: 'tcp_wmem' | 'tcp_rmem', what: stri
  */
 function probeMptcp(host: DoctorHost): Finding {
   const enabled = host.readText('/proc/sys/net/mptcp/enabled');
-  if (enabled === '1') return fine('MPTCP', 'enabled');
+  if (enabled === '1') return okFinding('MPTCP', 'enabled');
   return enabled === '0'
     ? warning('MPTCP', 'switched off; plain TCP is used', 'sysctl -w net.mptcp.enabled=1')
     : missing(
@@ -89,7 +91,8 @@ function probeRdma(host: DoctorHost): Finding {
       return warning(name, value, library ?? 'apt-get install -y rdma-core ibverbs-providers');
     }
     const addresses = ports.flatMap((port) => port.addresses);
-    if (addresses.length > 0) return fine(name, `${states.join(', ')} at ${addresses.join(', ')}`);
+    if (addresses.length > 0)
+      return okFinding(name, `${states.join(', ')} at ${addresses.join(', ')}`);
     const value = `${states.join(', ')}, without an address; TCP is used`;
     return warning(name, value, 'ip address add ADDRESS/PREFIX dev INTERFACE');
   }
@@ -115,7 +118,7 @@ function probeIproute(host: DoctorHost): Finding {
       (path) => host.run({ command: path, args: ['-j', 'link', 'show'] }).succeeded,
     );
   const absent = ['ip', 'bridge'].filter((command) => !works(command));
-  if (absent.length === 0) return fine('iproute2', 'ip and bridge work');
+  if (absent.length === 0) return okFinding('iproute2', 'ip and bridge work');
   const value = `no working ${absent.join(' or ')}; VMs with taps can neither start nor migrate`;
   return missing('iproute2', value, 'apt-get install -y iproute2');
 }
@@ -123,10 +126,10 @@ function probeIproute(host: DoctorHost): Finding {
 function probeIperf(host: DoctorHost): Finding {
   const { succeeded, output } = host.run({ command: 'iperf3', args: ['--version'] });
   return succeeded
-    ? fine('iperf3', output.split('\n')[0] ?? output)
+    ? okFinding('iperf3', output.split('\n')[0] ?? output)
     : missing('iperf3', 'not installed; only benchmarks need it', 'apt-get install -y iperf3');
 }
 
-function words(text: string | null): readonly string[] {
+function splitWords(text: string | null): readonly string[] {
   return text === null ? [] : text.split(/\s+/);
 }

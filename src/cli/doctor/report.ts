@@ -7,7 +7,7 @@ import { probeGuests } from './guests.ts';
 import type { DoctorHost } from './host.ts';
 import { probeLibvirt } from './libvirt.ts';
 import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
-import { probeLifeCycle } from './life-cycle.ts';
+import { probeLifecycle } from './lifecycle.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
@@ -33,7 +33,7 @@ export function examine(host: DoctorHost, options: ExamineOptions): DoctorReport
     ...probeMemory(host),
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
-    ...probeLifeCycle(host),
+    ...probeLifecycle(host),
     ...probeGuests(host),
     ...(host.readText(QEMU_CONF) === null
       ? []

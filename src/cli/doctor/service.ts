@@ -1,7 +1,7 @@
 /** Checks that systemd runs the agent, now and after a reboot. */
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { AGENT_UNIT, LOCAL_UNITS, PACKAGED_UNITS } from '../systemd-unit.ts';
-import { type Finding, fine, warning } from './finding.ts';
+import { type Finding, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const NAME = 'service';
@@ -16,7 +16,7 @@ export function probeService(host: Pick<DoctorHost, 'access' | 'run'>): readonly
   const { succeeded, output } = host.run({ command: 'systemctl', args: ['show', AGENT_UNIT] });
   if (!succeeded) return [warning(NAME, 'systemd does not answer', 'systemctl status dwcp')];
   const unit = Object.fromEntries(output.split('\n').map((line) => line.split(/=(.*)/)));
-  return [judge(unit, exists(`${PACKAGED_UNITS}/${AGENT_UNIT}`))];
+  return [checkUnit(unit, exists(`${PACKAGED_UNITS}/${AGENT_UNIT}`))];
 }
 
 type Property =
@@ -28,7 +28,7 @@ type Property =
   | 'Type'
   | 'FragmentPath';
 
-function judge(unit: Partial<Record<Property, string>>, isPackaged: boolean): Finding {
+function checkUnit(unit: Partial<Record<Property, string>>, isPackaged: boolean): Finding {
   const problem = (what: string, ...steps: string[]): Finding =>
     warning(NAME, `${AGENT_UNIT} ${what}`, steps.join(' && '));
   const write = `dwcp service --write ${LOCAL_UNITS}`;
@@ -46,5 +46,5 @@ function judge(unit: Partial<Record<Property, string>>, isPackaged: boolean): Fi
   if (unit.UnitFileState === 'disabled') return problem('does not start at boot', ENABLE);
   if (unit.ActiveState !== 'active')
     return problem(`is ${unit.ActiveState}`, 'systemctl start dwcp');
-  return fine(NAME, `${AGENT_UNIT} is running, and starts at boot`);
+  return okFinding(NAME, `${AGENT_UNIT} is running, and starts at boot`);
 }

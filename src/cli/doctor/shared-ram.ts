@@ -7,11 +7,11 @@ import { shellQuote } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
 import { mountScript } from '../ram-unit.ts';
 import { serviceFiles } from '../systemd-unit.ts';
-import { type Finding, fine, warning } from './finding.ts';
+import { type Finding, okFinding, warning } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** A tmpfs of this share of the memory holds as many domains as the host can run. */
-const AMPLE_SHARE = 0.9;
+const AMPLE_MEMORY_FRACTION = 0.9;
 
 export function probeSharedRam(host: DoctorHost): readonly Finding[] {
   return [...probeTmpfs(host), probeKsm(host)];
@@ -24,7 +24,7 @@ function probeTmpfs(host: DoctorHost): readonly Finding[] {
   const [type, blocks, blockBytes] = output(host, 'stat', '-f', '-c', '%T %b %S', path).split(' ');
   if (type === 'tmpfs') {
     const sizeBytes = Number(blocks) * Number(blockBytes);
-    return [fine(name, path), probeRoom(host, path, sizeBytes), probeMode(host, path)];
+    return [okFinding(name, path), probeFreeSpace(host, path, sizeBytes), probeMode(host, path)];
   }
   const mount = `sh ${shellQuote(mountScript(serviceFiles(DEFAULT_CONFIG_FILE).program))}`;
   const users = host.names(path).filter((each) => host.names(`${path}/${each}`).length > 0);
@@ -37,17 +37,17 @@ function probeTmpfs(host: DoctorHost): readonly Finding[] {
   ];
 }
 
-function probeRoom(host: DoctorHost, path: string, sizeBytes: number): Finding {
+function probeFreeSpace(host: DoctorHost, path: string, sizeBytes: number): Finding {
   const name = 'RAM tmpfs size';
   const memoryBytes =
     Number(/^MemTotal:\s+(\d+)/m.exec(host.readText('/proc/meminfo') ?? '')?.[1]) * 1024;
   const claimedBytes = Number.parseInt(output(host, 'du', '-sbD', path), 10) || 0;
-  const room = `${formatBytes(Math.max(0, sizeBytes - claimedBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
-  if (sizeBytes >= memoryBytes * AMPLE_SHARE) return fine(name, room);
+  const freeSpaceText = `${formatBytes(Math.max(0, sizeBytes - claimedBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
+  if (sizeBytes >= memoryBytes * AMPLE_MEMORY_FRACTION) return okFinding(name, freeSpaceText);
   const mountPoint = shellQuote(output(host, 'stat', '-L', '-c', '%m', path));
   return warning(
     name,
-    `${room}, on a host with ${formatBytes(memoryBytes)}; a domain that does not fit gets no shared RAM`,
+    `${freeSpaceText}, on a host with ${formatBytes(memoryBytes)}; a domain that does not fit gets no shared RAM`,
     `mount -o remount,size=100% ${mountPoint}  # and in /etc/fstab, if it has a line there`,
   );
 }
@@ -61,11 +61,11 @@ function probeMode(host: DoctorHost, path: string): Finding {
     return warning(name, `${mode}: other users can fill it, or plant a domain's RAM file`, fix);
   if (owner === '0' && (bits & 0o001) === 0)
     return warning(name, `${mode}: QEMU's user cannot enter it`, fix);
-  return fine(name, mode);
+  return okFinding(name, mode);
 }
 
 function probeKsm(host: DoctorHost): Finding {
-  if (host.readText('/sys/kernel/mm/ksm/run') !== '1') return fine('KSM', 'off');
+  if (host.readText('/sys/kernel/mm/ksm/run') !== '1') return okFinding('KSM', 'off');
   return warning(
     'KSM',
     "on: a domain with merged pages keeps private RAM, and migrates by QEMU's stream",
@@ -77,7 +77,7 @@ function probeKsm(host: DoctorHost): Finding {
 export function probeKernel(host: DoctorHost): Finding {
   const problem = trackingProblem(host);
   if (problem !== null) return warning('direct path', problem.reason, problem.fix);
-  return fine('direct path', `Linux ${host.kernelRelease} tracks QEMU's writes`);
+  return okFinding('direct path', `Linux ${host.kernelRelease} tracks QEMU's writes`);
 }
 
 function output(host: DoctorHost, command: string, ...args: readonly string[]): string {

@@ -4,7 +4,7 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 
-export const LOOK_EVERY_MS = 300;
+export const POLL_INTERVAL_MS = 300;
 
 /** Resolves with false if `isReady` has not held within `timeoutMs`. */
 export async function awaitAgent(
@@ -14,7 +14,7 @@ export async function awaitAgent(
 ): Promise<boolean> {
   const untilMs = performance.now() + timeoutMs;
   while (performance.now() < untilMs) {
-    await sleep(LOOK_EVERY_MS);
+    await sleep(POLL_INTERVAL_MS);
     try {
       if (await withAgent(options, isReady)) return true;
     } catch (error) {

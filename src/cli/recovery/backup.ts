@@ -10,8 +10,8 @@ export async function backUp(file: string, options: ConnectionOptions): Promise<
     client.recovery({ type: 'backup' }),
   );
   replaceFile(file, text);
-  const doubt = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
-  const saved = `saved ${countBoth(vms, documents)} in ${file}${doubt}`;
+  const staleWarning = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
+  const saved = `saved ${countVmsAndDocuments(vms, documents)} in ${file}${staleWarning}`;
   printResult(options, { file, vms, documents, isCurrent }, saved);
 }
 
@@ -20,7 +20,7 @@ export async function restore(file: string, options: ConnectionOptions): Promise
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
   const { restored, kept, documents } = report;
   const lines = [
-    `restored ${countBoth(restored, documents?.restored)}`,
+    `restored ${countVmsAndDocuments(restored, documents?.restored)}`,
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
     documents !== undefined &&
       documents.kept.length > 0 &&
@@ -56,7 +56,10 @@ function replaceFile(file: string, text: string): void {
   }
 }
 
-function countBoth(vms: readonly string[], documents: readonly string[] | undefined): string {
+function countVmsAndDocuments(
+  vms: readonly string[],
+  documents: readonly string[] | undefined,
+): string {
   return documents === undefined ? count(vms) : `${count(vms)} and ${count(documents, 'document')}`;
 }
 

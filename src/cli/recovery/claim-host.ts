@@ -7,13 +7,13 @@ import {
   type StepResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeFailure, printResult } from '../output.ts';
 
 export async function claimAll(dead: string, options: ConnectionOptions): Promise<void> {
-  accept(nodeId, 'the host', dead);
+  validateInput(nodeId, 'the host', dead);
   const results: ClaimedVm[] = [];
   const show = (result: ClaimedVm): void => {
     const { vm, host, error } = result;
@@ -25,7 +25,8 @@ export async function claimAll(dead: string, options: ConnectionOptions): Promis
     const { node, owners } = await client.status();
     const vms = owners.flatMap(({ vm, owner }) => (owner === dead ? vm : []));
     const members = await client.groupMembers();
-    if (vms.length === 0 && !members.some(({ host }) => host === dead)) throw unknownHost(dead);
+    if (vms.length === 0 && !members.some(({ host }) => host === dead))
+      throw unknownHostError(dead);
     const steps = claimHost(node, vms, show);
     let step = steps.next();
     while (!step.done) step = steps.next(await perform(client, dead, step.value));
@@ -56,7 +57,7 @@ async function perform(
   }
 }
 
-function unknownHost(host: string): DwcpError {
+function unknownHostError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${host}" is in the cluster`, {
     hint: 'See the hosts with: dwcp host list',
   });

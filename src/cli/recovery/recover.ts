@@ -53,9 +53,11 @@ function describe(report: RecoveryReport): string {
   ].join('\n');
 }
 
-function stateOf({ state, wasMovingTo }: RecoveredVm): string {
+function stateOf({ state, wasMovingTo: previousMigrationTarget }: RecoveredVm): string {
   const text = state === 'absent' ? 'owner absent' : state;
-  return wasMovingTo === null ? text : `${text}, migration to ${wasMovingTo} aborted`;
+  return previousMigrationTarget === null
+    ? text
+    : `${text}, migration to ${previousMigrationTarget} aborted`;
 }
 
 function nextSteps({ vm, owner, state, needsConfirmation }: RecoveredVm): readonly string[] {

@@ -6,7 +6,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
 import { printResult } from '../output.ts';
 import { restartFailedService } from '../setup/agent-start.ts';
-import { awaitAgent, canCommit, LOOK_EVERY_MS } from './await-agent.ts';
+import { awaitAgent, canCommit, POLL_INTERVAL_MS } from './await-agent.ts';
 
 const ATTEMPTS = 30;
 /** Long enough for a service manager to start the agent again. */
@@ -26,7 +26,7 @@ export async function rejoin(options: ConnectionOptions): Promise<void> {
     return printResult(options, { host, hasRejoined: false }, text);
   }
   const hasRejoined = await awaitAgent(options, JOIN_WITHIN_MS, canCommit);
-  if (!hasRejoined) throw notYet(host);
+  if (!hasRejoined) throw rejoinTimeoutError(host);
   printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);
 }
 
@@ -40,7 +40,7 @@ async function prepare(options: ConnectionOptions, dataDir: string): Promise<voi
     if (online === null) return;
     if (online.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw online;
     if (attempt === ATTEMPTS) throw offline;
-    await sleep(LOOK_EVERY_MS);
+    await sleep(POLL_INTERVAL_MS);
   }
 }
 
@@ -54,7 +54,7 @@ async function failureOf(work: Promise<unknown>): Promise<DwcpError | null> {
   }
 }
 
-function notYet(host: string): DwcpError {
+function rejoinTimeoutError(host: string): DwcpError {
   const what = `"${host}" has not rejoined within ${JOIN_WITHIN_MS / 1000} s, and its agent keeps trying`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: `The other hosts need a quorum without it: see "dwcp status" there. If this host knows none of them, run "dwcp group remove ${host} --host-is-fenced" there, and here: dwcp host join ADDRESS. Under pbft, run there: dwcp group add ${host}`,

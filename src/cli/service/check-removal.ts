@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
-import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { certainTextOf } from '../../hypervisors/vmm/find-process.ts';
+import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
+import { textOrThrow } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { judgeRemoval, type RemovalFacts } from './removal.ts';
@@ -16,7 +16,7 @@ const DOMAIN_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
 const DATA_DIRECTORIES = '/var/lib/dwcp';
 /** An agent that has just started keeps a released domain in its hook for a minute. */
 const HOOK_FOLLOWS_WITHIN_MS = 75_000;
-const LOOK_EVERY_MS = 250;
+const POLL_INTERVAL_MS = 250;
 
 const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, askAgent).catch(readFiles);
 const { isAllowed, lines } = judgeRemoval({ ...facts, localVms: [...new Set(facts.localVms)] });
@@ -42,33 +42,33 @@ async function awaitHook(client: AdminClient): Promise<void> {
   if (await isCurrent()) return;
   process.stderr.write("Waiting up to a minute until libvirt's hook drops the released domains.\n");
   const untilMs = performance.now() + HOOK_FOLLOWS_WITHIN_MS;
-  while (performance.now() < untilMs && !(await isCurrent())) await sleep(LOOK_EVERY_MS);
+  while (performance.now() < untilMs && !(await isCurrent())) await sleep(POLL_INTERVAL_MS);
 }
 
 async function readFiles(): Promise<RemovalFacts> {
   const dataDirs = await loadConfig(DEFAULT_CONFIG_FILE).then(
     ({ dataDir }) => [dataDir],
-    () => namesIn(DATA_DIRECTORIES).map((name) => join(DATA_DIRECTORIES, name)),
+    () => listDirectory(DATA_DIRECTORIES).map((name) => join(DATA_DIRECTORIES, name)),
   );
-  const recorded = dataDirs.flatMap((dataDir) => namesIn(join(dataDir, 'guest')));
+  const recorded = dataDirs.flatMap((dataDir) => listDirectory(join(dataDir, 'guest')));
   return { localVms: [...recorded, ...guardedDomains()], cluster: null };
 }
 
 function guardedUuids(): readonly string[] {
-  return uuidsIn(certainTextOf(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
+  return parseGuardedUuids(textOrThrow(hookFileOf(DEFAULT_LIBVIRT_SOCKET)));
 }
 
 function guardedDomains(): readonly string[] {
   const uuids = guardedUuids();
   const isGuarded = (file: string): boolean =>
-    uuids.includes(/<uuid>(.*?)</.exec(certainTextOf(file))?.[1] ?? '');
+    uuids.includes(/<uuid>(.*?)</.exec(textOrThrow(file))?.[1] ?? '');
   return DOMAIN_DIRECTORIES.flatMap((directory) =>
-    namesIn(directory)
+    listDirectory(directory)
       .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))
       .map((name) => name.replace(/\.xml$/, '')),
   );
 }
 
-function namesIn(directory: string): readonly string[] {
+function listDirectory(directory: string): readonly string[] {
   return existsSync(directory) ? readdirSync(directory) : [];
 }

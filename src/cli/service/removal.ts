@@ -20,7 +20,7 @@ export interface RemovalVerdict {
 
 export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdict {
   if (localVms.length > 0) {
-    return refused(
+    return refusalVerdict(
       `dwcp still manages these VMs on this host: ${localVms.join(', ')}`,
       'Release them first. They keep running, and libvirt gets its domains back with their autostart:',
       ...(cluster === null ? ['  systemctl start dwcp'] : []),
@@ -38,7 +38,7 @@ export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdic
   const keepsQuorum = remaining.length > voters.length / 2;
   if (vms.length > 0 && others.length < voters.length && !keepsQuorum) {
     const absent = others.filter(({ connected }) => !connected);
-    return refused(
+    return refusalVerdict(
       `Without this host the cluster has no quorum, and cannot start these VMs: ${vms.join(', ')}`,
       'Run "dwcp vm release" for each on its host, and "dwcp vm undefine" for those that you defined.',
       ...(remaining.length === 0
@@ -54,6 +54,6 @@ export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdic
   return { isAllowed: true, lines: keepsQuorum ? [notice] : [] };
 }
 
-function refused(...lines: string[]): RemovalVerdict {
+function refusalVerdict(...lines: string[]): RemovalVerdict {
   return { isAllowed: false, lines };
 }

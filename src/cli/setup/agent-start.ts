@@ -16,7 +16,7 @@ import {
 } from '../systemd-unit.ts';
 
 const READY_WITHIN_MS = 60_000;
-const LOOK_EVERY_MS = 250;
+const POLL_INTERVAL_MS = 250;
 
 export function report(step: string): void {
   process.stderr.write(`${step}\n`);
@@ -27,21 +27,21 @@ export async function startAgent(
   config: string,
   isReady: (status: AgentStatus) => boolean,
 ): Promise<void> {
-  const look = (): Promise<AgentStatus | null> =>
+  const poll = (): Promise<AgentStatus | null> =>
     withAgent({ config }, (client) => client.status()).catch((error: DwcpError) => {
       if (error.code === 'ERR_DWCP_PEER_UNREACHABLE') return null;
       throw error;
     });
   let started = { log: "the agent's log", hasEnded: (): boolean => false };
-  if ((await look()) === null) {
+  if ((await poll()) === null) {
     const isService = config === DEFAULT_CONFIG_FILE && hasSystemd();
     started = isService ? startService(config) : await startDetached(config);
   }
   const untilMs = performance.now() + READY_WITHIN_MS;
   while (performance.now() < untilMs && !started.hasEnded()) {
-    const status = await look();
+    const status = await poll();
     if (status !== null && isReady(status)) return;
-    await delay(LOOK_EVERY_MS);
+    await delay(POLL_INTERVAL_MS);
   }
   const what = started.hasEnded() ? 'exited' : `was not ready within ${READY_WITHIN_MS / 1000} s`;
   throw new DwcpError('ERR_DWCP_CLOSED', `the agent ${what}`, {

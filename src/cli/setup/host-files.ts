@@ -12,12 +12,12 @@ import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvirt/daemon.ts';
 import { directoriesFor } from '../../protocols/libvirt/allow/check.ts';
-import { isBelow } from '../../protocols/vmm/allow-list.ts';
+import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
-import { accept } from '../../util/input/form.ts';
 import { path } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
 import { report } from './agent-start.ts';
@@ -46,12 +46,17 @@ export function hostFiles(id: string, options: SetupOptions): HostFiles {
   const directory = dirname(configFile);
   const dataDir = resolve(options.dataDir ?? join('/var/lib/dwcp', id));
   const crlFile = join(directory, 'crl.pem');
-  const allowedPaths = (options.allow ?? []).map((each) => resolve(accept(path, '--allow', each)));
+  const allowedPaths = (options.allow ?? []).map((each) =>
+    resolve(validateInput(path, '--allow', each)),
+  );
   return { id, configFile, dataDir, ...identityFiles(directory, id), crlFile, allowedPaths };
 }
 
 /** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
-export function refuseUsed({ configFile, dataDir }: HostFiles, others: readonly string[]): void {
+export function checkHostUnused(
+  { configFile, dataDir }: HostFiles,
+  others: readonly string[],
+): void {
   const used = [configFile, ...others].filter((file) => existsSync(file));
   if (existsSync(dataDir) && readdirSync(dataDir).some((name) => name !== 'lost+found')) {
     used.push(dataDir);
@@ -129,7 +134,9 @@ function allowList({ configFile, dataDir, allowedPaths }: HostFiles): {
 
 /** Without libvirt's own directories, which need no entry. */
 function directoriesToAdd(paths: readonly string[]): readonly string[] {
-  return [...new Set(paths)].filter((path) => !isBelow(path, directoriesFor('image', {})));
+  return [...new Set(paths)].filter(
+    (path) => !isInsideDirectories(path, directoriesFor('image', {})),
+  );
 }
 
 function addressesOf(control: Address) {
@@ -139,14 +146,16 @@ function addressesOf(control: Address) {
 }
 
 /** Reads `--listen`, and checks that the agent will get its four ports. */
-export async function listenAddress(given: string): Promise<Address> {
-  const bare = host.read(given);
+export async function listenAddress(requestedAddress: string): Promise<Address> {
+  const bare = host.read(requestedAddress);
   const listen =
-    bare === null ? accept(address, '--listen', given) : { host: bare, port: DEFAULT_PORT };
+    bare === null
+      ? validateInput(address, '--listen', requestedAddress)
+      : { host: bare, port: DEFAULT_PORT };
   const hint =
     'Pass --listen with an address of this host that the others can reach, and the first of four free ports: --listen 10.0.0.1:7000';
   if (isAnyAddress(listen.host) || listen.port === 0 || listen.port > 65_532) {
-    throw new DwcpError('ERR_DWCP_USAGE', `--listen cannot be "${given}"`, { hint });
+    throw new DwcpError('ERR_DWCP_USAGE', `--listen cannot be "${requestedAddress}"`, { hint });
   }
   for (const each of Object.values(addressesOf(listen))) {
     const probe = createServer().listen(each);
@@ -169,8 +178,12 @@ export function ownAddress(): string {
   const routed = /^(\S+)\t00000000\t/m.exec(readFileSync('/proc/net/route', 'utf8'))?.[1];
   const chosen = all.length === 1 ? all[0] : all.find(({ name }) => name === routed);
   if (chosen !== undefined) return chosen.ip;
-  const found = all.map(({ ip }) => ip).join(', ') || 'none';
-  throw new DwcpError('ERR_DWCP_USAGE', `cannot choose among this host's addresses: ${found}`, {
-    hint: 'Pass the one that the other hosts can reach with --listen.',
-  });
+  const addressList = all.map(({ ip }) => ip).join(', ') || 'none';
+  throw new DwcpError(
+    'ERR_DWCP_USAGE',
+    `cannot choose among this host's addresses: ${addressList}`,
+    {
+      hint: 'Pass the one that the other hosts can reach with --listen.',
+    },
+  );
 }

@@ -10,8 +10,8 @@ import { loadAuthority, saveAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
 import { crlFileOf, signList } from '../../identity/revocation-signing.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { report, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
@@ -25,14 +25,14 @@ export interface InitOptions extends host.SetupOptions, TokenOptions {
 
 export async function init(hosts: readonly string[], options: InitOptions): Promise<void> {
   const untilMs = acceptTokens(hosts, options);
-  const id = accept(nodeId, '--name', options.name ?? hostname().split('.')[0]);
+  const id = validateInput(nodeId, '--name', options.name ?? hostname().split('.')[0]);
   const files = host.hostFiles(id, options);
   const config = files.configFile;
   const directory = grants.authorityDirectoryOf(files);
   // Hosts of an earlier CA can be no part of this cluster.
   const isNew = options.newCluster === true || !grants.hasAuthorityKey(directory);
   if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
-    if (!grants.hasAuthorityKey(directory)) host.refuseUsed(files, []);
+    if (!grants.hasAuthorityKey(directory)) host.checkHostUnused(files, []);
     report(`keeping ${config}, which exists already`);
   } else await create(files, options, untilMs);
   await refuseSecondCluster(config, isNew);
@@ -57,11 +57,11 @@ async function refuseSecondCluster(file: string, isNew: boolean): Promise<void> 
 async function create(files: host.HostFiles, options: InitOptions, untilMs: number): Promise<void> {
   const directory = grants.authorityDirectoryOf(files);
   const isRepeated = grants.hasAuthorityKey(directory);
-  host.refuseUsed(files, isRepeated ? [] : [files.certFile, files.caFile, directory]);
+  host.checkHostUnused(files, isRepeated ? [] : [files.certFile, files.caFile, directory]);
   const electionMs =
     options.electionMs === undefined
       ? undefined
-      : accept(GROUP.electionMs, '--election-ms', options.electionMs);
+      : validateInput(GROUP.electionMs, '--election-ms', options.electionMs);
   const listen = await host.listenAddress(options.listen ?? host.ownAddress());
   host.createKey(files);
   if (!isRepeated) {

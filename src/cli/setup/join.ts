@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminClient } from '../../agent/admin-client.ts';
 import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
-import { uuidsIn } from '../../hypervisors/libvirt/real/hook-program.ts';
+import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { isInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { textOf } from '../../hypervisors/vmm/find-process.ts';
 import { replaceFile } from '../../identity/files.ts';
@@ -16,7 +16,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { describe } from '../commands/group.ts';
 import { printResult } from '../output.ts';
-import { awaitAgent, canCommit, LOOK_EVERY_MS } from '../recovery/await-agent.ts';
+import { awaitAgent, canCommit, POLL_INTERVAL_MS } from '../recovery/await-agent.ts';
 import { report, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
 
@@ -34,13 +34,13 @@ export async function join(text: string, options: host.SetupOptions): Promise<vo
   const mark = `${files.keyFile}.token`;
   const digest = sha256(token.secret);
   if (!existsSync(mark) || readFileSync(mark, 'utf8') !== digest) {
-    host.refuseUsed(files, [files.certFile]);
+    host.checkHostUnused(files, [files.certFile]);
     host.createKey(files);
     replaceFile(mark, digest);
   }
   if (!existsSync(config)) await enrol(token, files, options);
   await startAgent(config, () => true);
-  await enter(config, token);
+  await joinCluster(config, token);
   const members = await withAgent({ config }, (client) => voteIfNeeded(client, token.host));
   await awaitHook(config);
   printResult(options, members, describe(members));
@@ -61,7 +61,7 @@ async function enrol(
   report(`wrote ${files.configFile} for ${name} at ${listen.host}`);
 }
 
-async function enter(config: string, { host: name, address }: JoinToken): Promise<void> {
+async function joinCluster(config: string, { host: name, address }: JoinToken): Promise<void> {
   await withAgent({ config }, (client) =>
     client.joinGroup(address).catch(async (error: unknown) => {
       // The agent has the log already if this is a repetition, or a host that knew its name has called.
@@ -80,7 +80,7 @@ async function enter(config: string, { host: name, address }: JoinToken): Promis
 async function awaitHook(config: string): Promise<void> {
   const socket = (await loadConfig(config)).libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   const isInPlace = async (client: AdminClient): Promise<boolean> => {
-    const guarded = uuidsIn(textOf(hookFileOf(socket)));
+    const guarded = parseGuardedUuids(textOf(hookFileOf(socket)));
     const vms = await client.definedVms();
     return vms.every(({ spec }) => spec.kind !== 'libvirt' || guarded.includes(spec.uuid));
   };
@@ -107,7 +107,7 @@ export async function voteIfNeeded(
     } catch (error) {
       const mayPass = error instanceof DwcpError && TRANSIENT.includes(error.code);
       if (!mayPass || performance.now() > untilMs) throw error;
-      await sleep(LOOK_EVERY_MS);
+      await sleep(POLL_INTERVAL_MS);
     }
   }
 }

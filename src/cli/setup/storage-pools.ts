@@ -5,7 +5,7 @@
  */
 import { readPools } from '../../hypervisors/libvirt-pools.ts';
 import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
-import { isBelow } from '../../protocols/vmm/allow-list.ts';
+import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import type { DoctorHost } from '../doctor/host.ts';
 
 export type PoolHost = Pick<DoctorHost, 'names' | 'readText' | 'realPath'>;
@@ -20,28 +20,28 @@ export interface StoragePool {
 }
 
 const SERVED_TYPES = ['rbd', 'gluster', 'iscsi-direct'];
-const below = (parent: string, names: string): string[] =>
+const pathsUnder = (parent: string, names: string): string[] =>
   names.split(' ').map((name) => `${parent}/${name}`);
 const SYSTEM = [
-  ...below('', 'bin boot efi etc lib lib32 lib64 proc run sbin snap sys tmp usr'),
-  ...below('/var', 'backups cache log mail spool tmp www'),
-  ...below('/var/lib', 'apt containers docker dpkg dwcp private rpm systemd'),
-  ...below('/var/lib/libvirt', 'dnsmasq qemu swtpm'),
+  ...pathsUnder('', 'bin boot efi etc lib lib32 lib64 proc run sbin snap sys tmp usr'),
+  ...pathsUnder('/var', 'backups cache log mail spool tmp www'),
+  ...pathsUnder('/var/lib', 'apt containers docker dpkg dwcp private rpm systemd'),
+  ...pathsUnder('/var/lib/libvirt', 'dnsmasq qemu swtpm'),
 ];
 const HOMES = ['/home', '/root', '/var/home'];
 const USER_IDS = { first: 1000, last: 59_999 };
 
 /** `own` are the directories of dwcp's keys and data. */
 export function storagePools(host: PoolHost, own: readonly string[]): readonly StoragePool[] {
-  return readPools(host).map((pool) => ({ name: pool.name, ...judge(pool, host, own) }));
+  return readPools(host).map((pool) => ({ name: pool.name, ...checkPool(pool, host, own) }));
 }
 
-function judge(pool: Pool, host: PoolHost, own: readonly string[]): Omit<StoragePool, 'name'> {
+function checkPool(pool: Pool, host: PoolHost, own: readonly string[]): Omit<StoragePool, 'name'> {
   const { type, servers } = pool;
   if (type === null) return { paths: [], servers: [], objection: 'its definition cannot be read' };
   if (SERVED_TYPES.includes(type)) return { paths: [], servers, objection: null };
   const path = pool.path || '/';
-  const objection = isBelow(path, ['/dev'])
+  const objection = isInsideDirectories(path, ['/dev'])
     ? objectionToDevices(path, type, host)
     : objectionToDirectory(path, host, own);
   return { paths: [path], servers: [], objection };
@@ -53,7 +53,9 @@ function objectionToDirectory(path: string, host: PoolHost, own: readonly string
     directories
       .flatMap(spellings)
       .some((other) =>
-        spellings(path).some((one) => isBelow(one, [other]) || isBelow(other, [one])),
+        spellings(path).some(
+          (one) => isInsideDirectories(one, [other]) || isInsideDirectories(other, [one]),
+        ),
       );
   if (overlaps([...SYSTEM, '/dev'])) return 'it is a system directory';
   if (overlaps(own)) return "it holds dwcp's own files";

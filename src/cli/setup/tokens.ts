@@ -6,9 +6,9 @@ import { loadAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
 import { encodeToken, pinOf } from '../../identity/online/token.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { accept } from '../../util/input/form.ts';
 import { nodeId } from '../../util/input/name.ts';
-import { whole } from '../../util/input/number.ts';
+import { integerInRange } from '../../util/input/number.ts';
+import { validateInput } from '../../util/input/validator.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { report } from './agent-start.ts';
@@ -24,8 +24,10 @@ const HOUR_MS = 3_600_000;
 
 /** Validates the arguments, and returns when the tokens will expire. */
 export function acceptTokens(hosts: readonly string[], { hours = '24' }: TokenOptions): number {
-  for (const host of hosts) accept(nodeId, 'the name of a host', host);
-  return Date.now() + accept(whole({ min: 1, max: 720 }), '--hours', hours) * HOUR_MS;
+  for (const host of hosts) validateInput(nodeId, 'the name of a host', host);
+  return (
+    Date.now() + validateInput(integerInRange({ min: 1, max: 720 }), '--hours', hours) * HOUR_MS
+  );
 }
 
 export async function printTokens(options: TokenOptions, hosts: readonly string[]): Promise<void> {
@@ -68,7 +70,7 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
 }
 
 function checkReplaceable({ host, connected }: GroupMember, options: TokenOptions): void {
-  if (!options.replace || !options.hostIsFenced) throw grants.nameTaken(host);
+  if (!options.replace || !options.hostIsFenced) throw grants.nameTakenError(host);
   if (connected === false) return;
   throw new DwcpError('ERR_DWCP_CONFIG', `cannot replace "${host}": its agent is still running`, {
     hint: 'Check the name. If that host has only just gone down, wait a minute and try again.',

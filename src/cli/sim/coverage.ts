@@ -3,20 +3,22 @@ import type { CampaignSummary } from '../../../sim/campaign/campaign.ts';
 
 export function describeCoverage(summary: CampaignSummary): readonly string[] {
   const { scenario, seeds, faults, errors, warnings } = summary;
-  const lines = [`faults: ${listed(faults, (kind) => !kind.startsWith('buggify/'))}`];
+  const lines = [`faults: ${formatCounts(faults, (kind) => !kind.startsWith('buggify/'))}`];
   if (scenario !== 'simulateCluster') return lines;
   return [
     ...lines,
-    `errors that the agents got: ${listed(errors)}`,
+    `errors that the agents got: ${formatCounts(errors)}`,
     ...Object.entries(warnings).map(([text, count]) => `in ${count} of ${seeds} seeds, ${text}`),
   ];
 }
 
-function listed(
+function formatCounts(
   counts: Readonly<Record<string, number>>,
   isShown: (name: string) => boolean = () => true,
 ): string {
-  const shown = Object.entries(counts).filter(([name]) => isShown(name));
-  const items = shown.sort(([, a], [, b]) => b - a).map(([name, count]) => `${count} ${name}`);
+  const shownCounts = Object.entries(counts).filter(([name]) => isShown(name));
+  const items = shownCounts
+    .sort(([, a], [, b]) => b - a)
+    .map(([name, count]) => `${count} ${name}`);
   return items.join(', ') || 'none';
 }

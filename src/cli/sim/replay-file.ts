@@ -1,6 +1,6 @@
 /** Opens a replay file together with the build of the simulator that can reproduce it. */
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
-import { bugOfReplay, plant } from '../../../sim/museum/workshop.ts';
+import { bugOfReplay, plantBug } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
 import { currentCommit } from '../../system/commit.ts';
 import { readText } from '../files.ts';
@@ -21,7 +21,7 @@ export async function openReplay(file: string): Promise<OpenReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);
   if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
-  const copy = bug === null ? null : plant(bug);
+  const copy = bug === null ? null : plantBug(bug);
   try {
     const tools = await loadTools(copy?.module('sim/tools.js'));
     const replay = tools.parseReplay(text, file);
@@ -35,7 +35,9 @@ export async function openReplay(file: string): Promise<OpenReplay> {
 }
 
 function warnOfOtherCommit({ commit }: Replay): void {
-  const here = currentCommit();
-  if (commit === here || commit === 'unknown') return;
-  process.stderr.write(`recorded at commit ${commit}, this is ${here}: replaying draws by label\n`);
+  const localCommit = currentCommit();
+  if (commit === localCommit || commit === 'unknown') return;
+  process.stderr.write(
+    `recorded at commit ${commit}, this is ${localCommit}: replaying draws by label\n`,
+  );
 }

@@ -38,11 +38,11 @@ async function view(file: string, options: ViewOptions): Promise<void> {
   }
   process.stderr.write(`running ${file} to record its events\n`);
   using run = await (seed === undefined ? openReplay(file) : openSeed(file, seed));
-  const [words, stem] =
+  const [args, stem] =
     seed === undefined
       ? [`replay ${file}`, file.replace(/\.json$/, '')]
       : [`run ${file} --seed ${seed}`, `dwcp-replay-${basename(file, '.js')}-${seed}`];
-  const command = `npx dwcp sim ${words}`;
+  const command = `npx dwcp sim ${args}`;
   const { tools, scenario, replay } = run;
   const timeline = await tools.inOwnTask(() =>
     tools.recordTimeline(scenario, replay, { command, eventsMax }),
@@ -57,12 +57,12 @@ async function view(file: string, options: ViewOptions): Promise<void> {
   printResult(options, { page, events, skippedEvents, sameTrace, violation }, text);
 }
 
-async function openSeed(name: string, word: string): Promise<OpenReplay> {
-  const [seed, ...others] = parseSeeds(word);
+async function openSeed(name: string, seedText: string): Promise<OpenReplay> {
+  const [seed, ...others] = parseSeeds(seedText);
   if (seed === undefined || others.length > 0) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
-      `"dwcp sim view" shows one simulation run, so --seed must be a single number, not "${word}"`,
+      `"dwcp sim view" shows one simulation run, so --seed must be a single number, not "${seedText}"`,
       {
         hint: 'Give one number, such as --seed 7.',
       },

@@ -2,19 +2,19 @@
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { Need, Occasion, UnmetNeed } from '../../ports/vmm/needs.ts';
+import type { Need, NeedsCheckOccasion, UnmetNeed } from '../../ports/vmm/needs.ts';
 import { readLaunch } from '../../protocols/libvirt/launch.ts';
 import { needsAtCutover, needsOf } from '../../protocols/libvirt/needs.ts';
 import { find, parseXml } from '../../protocols/libvirt/xml.ts';
-import { judgeNeeds } from '../../protocols/vmm/admission.ts';
+import { checkUnmetNeeds } from '../../protocols/vmm/admission.ts';
 import { call, type Steps } from '../../util/steps.ts';
-import { readDiskTerms } from '../vmm/disk-terms.ts';
+import { readDiskParameters } from '../vmm/disk-parameters.ts';
 import type { Domain } from './domain.ts';
 
 type Host = Pick<DomainHost, 'findUnmet'>;
 
 export function admitStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
-  return admit(host, needsOf(domain, null), 'start');
+  return checkHostNeeds(host, needsOf(domain, null), 'start');
 }
 
 /** `live` must have passed the allow list. */
@@ -22,23 +22,27 @@ export function admitArrival(
   host: Host,
   live: XmlElement,
   description: GuestDescription,
-  occasion: Occasion,
+  occasion: NeedsCheckOccasion,
 ): Steps<readonly string[]> {
   const { cookie } = readLaunch(description.launch);
   const cpu = cookie === '' ? undefined : find(parseXml(cookie, "the source's cookie"), 'cpu');
-  const copied = readDiskTerms(description).copied.map(({ file }) => file);
-  return admit(host, needsOf(live, { copied, cpu }), occasion);
+  const copied = readDiskParameters(description).copied.map(({ file }) => file);
+  return checkHostNeeds(host, needsOf(live, { copied, cpu }), occasion);
 }
 
 export function* admitCutover(domain: Domain): Steps<void> {
   const xml = yield* call<string>((done) =>
     domain.ask((libvirt, next) => libvirt.xml(domain.id, 0, next), done),
   );
-  yield* admit(domain.host, needsAtCutover(parseXml(xml), domain.pid), 'cutover');
+  yield* checkHostNeeds(domain.host, needsAtCutover(parseXml(xml), domain.pid), 'cutover');
 }
 
-function* admit(host: Host, needs: readonly Need[], occasion: Occasion): Steps<readonly string[]> {
-  return judgeNeeds(
+function* checkHostNeeds(
+  host: Host,
+  needs: readonly Need[],
+  occasion: NeedsCheckOccasion,
+): Steps<readonly string[]> {
+  return checkUnmetNeeds(
     yield* call<readonly UnmetNeed[]>((done) => host.findUnmet(needs, done)),
     occasion,
   );

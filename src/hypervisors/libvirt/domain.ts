@@ -2,15 +2,15 @@
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
 import type {
   DomainHost,
-  DomainNote,
   DomainQemu,
+  DomainRecord,
   DomainReference,
   HostProcess,
 } from '../../ports/libvirt/host.ts';
 import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
-import { changeNote, type Job } from './job.ts';
+import { type Job, updateRecord } from './job.ts';
 
 const QUIET_TIMEOUT_MS = 5_000;
 const WAIT_MS = 20;
@@ -32,7 +32,7 @@ export class Domain implements DomainQemu {
   /** Null outside a migration, and for a job that an earlier agent began. */
   job: Job | null = null;
   #connection: LibvirtConnection | null = null;
-  readonly #connecting: Completion<LibvirtConnection>[] = [];
+  readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #openCommands = 0;
   #isFreezing = false;
@@ -47,13 +47,13 @@ export class Domain implements DomainQemu {
     this.process = host.process(reference);
   }
 
-  get note(): DomainNote {
+  get record(): DomainRecord {
     return this.host.notes.read(this.id.name) ?? this.id;
   }
 
   /** Throws when the disk is full. */
-  changeNote(changes: Partial<DomainNote>): void {
-    changeNote(this.host, this.id, changes);
+  updateRecord(changes: Partial<DomainRecord>): void {
+    updateRecord(this.host, this.id, changes);
   }
 
   /** Makes a call outside any job, and connects first if libvirtd has restarted. */
@@ -94,7 +94,7 @@ export class Domain implements DomainQemu {
     }
     if (!this.#isFreezing || this.#isDetached)
       throw new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${name}" has ended`);
-    const { keeper } = this.note;
+    const { keeper } = this.record;
     if (keeper === undefined || !this.host.process(keeper).isAlive()) {
       const what = `cannot freeze "${name}" for switchover: the process that keeps libvirt's job open has ended`;
       throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
@@ -150,7 +150,7 @@ export class Domain implements DomainQemu {
   wait(done: Completion<void>): void {
     const { clock } = this.host;
     clock.setTimer(clock.nowUs() + WAIT_MS * 1000, () => {
-      const error = this.#isDetached ? this.#closed() : this.exitError();
+      const error = this.#isDetached ? this.#detachedError() : this.exitError();
       done(error === null ? succeeded(undefined) : failed(error));
     });
   }
@@ -171,13 +171,13 @@ export class Domain implements DomainQemu {
   }
 
   #connect(done: Completion<LibvirtConnection>): void {
-    if (this.#isDetached) return this.host.later(() => done(failed(this.#closed())));
+    if (this.#isDetached) return this.host.later(() => done(failed(this.#detachedError())));
     if (this.#connection !== null) return done(succeeded(this.#connection));
-    if (this.#connecting.push(done) === 1)
-      this.host.daemon.connect((outcome) => this.#connected(outcome));
+    if (this.#connectionWaiters.push(done) === 1)
+      this.host.daemon.connect((outcome) => this.#onConnected(outcome));
   }
 
-  #connected(outcome: Outcome<LibvirtConnection>): void {
+  #onConnected(outcome: Outcome<LibvirtConnection>): void {
     if (outcome.ok) {
       this.#connection = outcome.value;
       outcome.value.onClose(() => {
@@ -185,10 +185,10 @@ export class Domain implements DomainQemu {
       });
       if (this.#isDetached) outcome.value.close();
     }
-    for (const done of this.#connecting.splice(0)) done(outcome);
+    for (const done of this.#connectionWaiters.splice(0)) done(outcome);
   }
 
-  #closed(): DwcpError {
+  #detachedError(): DwcpError {
     return new DwcpError('ERR_DWCP_CLOSED', `dwcp no longer manages "${this.id.name}"`);
   }
 }

@@ -11,10 +11,15 @@ import type {
   PreflightOptions,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
-import { type Begun, MIGRATE_FLAGS, type Snapshot, XML_FLAGS } from '../../ports/libvirt/daemon.ts';
-import type { DomainReference, OutgoingNote } from '../../ports/libvirt/host.ts';
+import {
+  type BeginResult,
+  MIGRATE_FLAGS,
+  type Snapshot,
+  XML_FLAGS,
+} from '../../ports/libvirt/daemon.ts';
+import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
-import { isDirect } from '../../protocols/libvirt/direct/terms.ts';
+import { isDirect } from '../../protocols/libvirt/direct/parameters.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { checkRunState } from '../../protocols/vmm/source/prepare.ts';
@@ -23,7 +28,7 @@ import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
-import { talk } from '../vmm/run-dialogue.ts';
+import { dialogueSteps } from '../vmm/run-dialogue.ts';
 import { DomainMemory } from './direct/memory.ts';
 import type { OpenDevices } from './direct/outgoing.ts';
 import { DomainDisks, imagesOf, sharedImagesOf } from './disks/source.ts';
@@ -32,11 +37,18 @@ import { endJob } from './job.ts';
 import { describeMetadata } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
 import { remove, SOURCE_FLAGS } from './removal.ts';
-import { arrive, hasCrashed, readState, reclaim, settleArrival, unpause } from './run-state.ts';
+import {
+  completeArrival,
+  hasCrashed,
+  readState,
+  reclaim,
+  settleArrival,
+  unpause,
+} from './run-state.ts';
 import { readSnapshots, restoreSnapshots, setSnapshotsAside } from './snapshots.ts';
 
 const DEFINITION_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
-const NOT_OFFERED = 'the destination offers no direct path for this domain';
+const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this domain';
 
 export class DomainGuest implements Guest {
   readonly reference: DomainReference;
@@ -71,14 +83,14 @@ export class DomainGuest implements Guest {
     return this.#memory.path;
   }
 
-  describe(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void {
-    this.#inTurn(this.#describe(wishes), done);
+  describe(options: MigrationRequestOptions, done: Completion<GuestDescription>): void {
+    this.#runSerialized(this.#describe(options), done);
   }
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#domain.onExit((error) => {
       listener(this.#isKilled ? null : error);
-      if (!this.#isKilled) this.#inTurn(this.#cleanUpAfterExit(), () => {});
+      if (!this.#isKilled) this.#runSerialized(this.#cleanUpAfterExit(), () => {});
     });
     this.#domain.exitError();
   }
@@ -110,19 +122,21 @@ export class DomainGuest implements Guest {
 
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
-    this.#domain.run(talk(this.#domain, checkRunState(this.reference.name)), done);
+    this.#domain.run(dialogueSteps(this.#domain, checkRunState(this.reference.name)), done);
   }
 
   unfence(done: Completion<void>): void {
-    this.#inTurn(this.#takeOver(false), done);
+    this.#runSerialized(this.#takeOver(false), done);
   }
 
   arrivePaused(done: Completion<Guest>): void {
-    this.#inTurn(this.#takeOver(true), (taken) => done(taken.ok ? succeeded(this) : taken));
+    this.#runSerialized(this.#takeOver(true), (takeOverOutcome) =>
+      done(takeOverOutcome.ok ? succeeded(this) : takeOverOutcome),
+    );
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
-    this.#inTurn(this.#openOutgoing(options), done);
+    this.#runSerialized(this.#openOutgoing(options), done);
   }
 
   powerOff(done: Completion<void>): void {
@@ -131,7 +145,7 @@ export class DomainGuest implements Guest {
   }
 
   unpause(done: Completion<void>): void {
-    this.#inTurn(unpause(this.#domain), done);
+    this.#runSerialized(unpause(this.#domain), done);
   }
 
   kill(done: Completion<void>): void {
@@ -156,7 +170,7 @@ export class DomainGuest implements Guest {
   }
 
   release(done: Completion<void>): void {
-    this.#inTurn(this.#release(), done);
+    this.#runSerialized(this.#release(), done);
   }
 
   *#state(): Steps<GuestState> {
@@ -168,12 +182,13 @@ export class DomainGuest implements Guest {
       return 'fenced';
     }
     const runs = (yield* readState(domain)).state === 'running';
-    const { outgoing, incoming } = domain.note;
+    const { outgoing, incoming } = domain.record;
     // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
     const isLeft = runs ? (outgoing ?? incoming) !== undefined : incoming?.hasArrived === true;
     const isIdle = !this.#isMigrating && !this.#isKilled && this.#queue.length === 0;
-    if (isIdle && isLeft) this.#inTurn(this.#takeOver(false), () => {});
-    else if (isIdle && runs && this.memory === null) this.#inTurn(this.#findDataPath(), () => {});
+    if (isIdle && isLeft) this.#runSerialized(this.#takeOver(false), () => {});
+    else if (isIdle && runs && this.memory === null)
+      this.#runSerialized(this.#findDataPath(), () => {});
     if (isIdle) this.#restoreSnapshotsSoon();
     return runs ? 'running' : 'paused';
   }
@@ -187,7 +202,7 @@ export class DomainGuest implements Guest {
     // libvirtd answers for a domain that is off too.
     const exit = this.#domain.exitError();
     if (exit !== null) throw exit;
-    const declared = this.#domain.note.sharedDisks ?? [];
+    const declared = this.#domain.record.sharedDisks ?? [];
     const source = `${JSON.stringify(declared)}${xml}`;
     if (this.#lastImages?.source !== source)
       this.#lastImages = { source, images: imagesOf(parseXml(xml), declared) };
@@ -202,11 +217,11 @@ export class DomainGuest implements Guest {
   /** Completes or undoes the migration that the note tells of. This host must own the VM. */
   *#takeOver(staysPaused: boolean): Steps<void> {
     const domain = this.#domain;
-    const { incoming, outgoing } = domain.note;
+    const { incoming, outgoing } = domain.record;
     this.#isMigrating = false;
     if (incoming?.hasArrived)
       yield* tryCall((done) => domain.run(settleArrival(domain, incoming), done));
-    else if (incoming !== undefined) yield* arrive(domain, incoming, staysPaused);
+    else if (incoming !== undefined) yield* completeArrival(domain, incoming, staysPaused);
     else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
     else domain.thaw();
     const exit = domain.exitError();
@@ -217,9 +232,9 @@ export class DomainGuest implements Guest {
     if (outgoing !== undefined) yield* tryCall<void>((done) => this.#disks.removeLeftovers(done));
   }
 
-  *#reclaim(note: OutgoingNote): Steps<void> {
+  *#reclaim(record: OutgoingDomainRecord): Steps<void> {
     try {
-      yield* reclaim(this.#domain, note);
+      yield* reclaim(this.#domain, record);
     } finally {
       if (!this.#isKilled && !this.#domain.process.isAlive())
         this.#domain.run(restoreSnapshots(this.#domain), () => this.#domain.detach());
@@ -229,22 +244,22 @@ export class DomainGuest implements Guest {
   /** In a turn of its own, so that it does not count as downtime. The next `state` tries again. */
   #restoreSnapshotsSoon(): void {
     const { host, id } = this.#domain;
-    if (host.snapshots.has(id.uuid)) this.#inTurn(this.#restoreSnapshots(), () => {});
+    if (host.snapshots.has(id.uuid)) this.#runSerialized(this.#restoreSnapshots(), () => {});
   }
 
   *#restoreSnapshots(): Steps<void> {
-    const { incoming, outgoing } = this.#domain.note;
+    const { incoming, outgoing } = this.#domain.record;
     if ((incoming ?? outgoing) === undefined) yield* restoreSnapshots(this.#domain);
   }
 
   /** Checks that libvirt can migrate the domain, and leaves nothing behind. */
-  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<Begun> {
+  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<BeginResult> {
     const domain = this.#domain;
     const flags = SOURCE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
     const obstacles = snapshots.filter(({ kind }) => kind === 'snapshot');
     try {
       yield* setSnapshotsAside(domain, obstacles);
-      return yield* call<Begun>((done) =>
+      return yield* call<BeginResult>((done) =>
         domain.ask((libvirt, next) => libvirt.begin(domain.id, flags, next), done),
       );
     } finally {
@@ -252,21 +267,21 @@ export class DomainGuest implements Guest {
     }
   }
 
-  *#describe(wishes: MigrationRequestOptions): Steps<GuestDescription> {
+  *#describe(options: MigrationRequestOptions): Steps<GuestDescription> {
     const domain = this.#domain;
     const { id } = domain;
     // Begin would wait for the job, and keep an abort waiting.
-    if (this.#isMigrating || domain.isFrozen()) throw this.#busy();
+    if (this.#isMigrating || domain.isFrozen()) throw this.#migrationNotEndedError();
     // Without the hook, libvirt could take the shared images away from the destination.
     if (domain.host.hook.problem) throw domain.host.hook.problem;
     const snapshots = yield* readSnapshots(domain);
     const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
     const definition = yield* this.#xml(DEFINITION_FLAGS);
-    const declaredShared = domain.note.sharedDisks ?? [];
+    const declaredShared = domain.record.sharedDisks ?? [];
     const own = { uuid: id.uuid, xml, definition, cookie: cookieText(cookie), declaredShared };
     const live = parseXml(xml);
-    const ram = yield* this.#memory.describe(live, wishes);
-    const { launch, disks } = yield* this.#disks.describe(live, declaredShared, wishes);
+    const ram = yield* this.#memory.describe(live, options);
+    const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
     const copied = disks.map(({ name }) => name);
     const metadata = yield* describeMetadata(domain, snapshots, copied);
     return {
@@ -281,12 +296,12 @@ export class DomainGuest implements Guest {
     const domain = this.#domain;
     // The log has just accepted this migration, which proves that this host owns the VM.
     yield* this.#takeOver(false);
-    if (domain.note.incoming !== undefined) throw this.#busy();
-    domain.changeNote({ sharedImages: sharedImagesOf(options) });
+    if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
+    domain.updateRecord({ sharedImages: sharedImagesOf(options) });
     this.#isMigrating = true;
     const vm: SourceDomain = {
       domain,
-      streamReason: this.memory?.reason ?? NOT_OFFERED,
+      streamReason: this.memory?.reason ?? NO_DIRECT_PATH_REASON,
       reclaim: (done) => this.unfence(done),
       destroySource: (done) => this.destroySource(done),
     };
@@ -314,19 +329,19 @@ export class DomainGuest implements Guest {
 
   /** The domain stays defined, as after any shutdown. During a migration, its end decides. */
   *#cleanUpAfterExit(): Steps<void> {
-    const { host, id, job, note, pid } = this.#domain;
-    if (note.pid === pid) yield* endJob(host, id.name, job);
+    const { host, id, job, record, pid } = this.#domain;
+    if (record.pid === pid) yield* endJob(host, id.name, job);
     if (!this.#isMigrating) this.#domain.detach();
   }
 
-  #busy(): DwcpError {
+  #migrationNotEndedError(): DwcpError {
     const what = `libvirt has not yet ended the last migration of "${this.reference.name}"`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Check the log of libvirtd, and try again.',
     });
   }
 
-  #inTurn<T>(steps: Steps<T>, done: Completion<T>): void {
+  #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
     const run = (): void =>
       this.#domain.run(steps, (outcome) => {
         this.#queue.shift();

@@ -9,9 +9,9 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainNote, DomainReference } from '../../ports/libvirt/host.ts';
+import type { DomainHost, DomainRecord, DomainReference } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import type { Remarks } from '../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { baseMemoryBytes, readLaunch } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
@@ -19,22 +19,22 @@ import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
 import { admitArrival } from './admission.ts';
-import { RamArrivals, restrictRestoredRam } from './direct/incoming.ts';
+import { IncomingRamAllocator, restrictRestoredRam } from './direct/incoming.ts';
 import { type ArrivingDisks, checkDisks, receiveDisks } from './disks/destination.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseRunning } from './incoming.ts';
-import { changeNote, endJob } from './job.ts';
-import { confirmingMetadata } from './metadata.ts';
+import { endJob, updateRecord } from './job.ts';
+import { withMetadataConfirmed } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DOWNTIME_LIMIT_MS } from './outgoing.ts';
-import { acceptSnapshots } from './snapshots.ts';
+import { validateSnapshots } from './snapshots.ts';
 
 /**
  * What replaces a lost note. That one may have told of a migration whose settings QEMU still has, so
  * the new one assumes a migration, which is undone once the VM runs.
  */
-const LOST_MIGRATION: Partial<DomainNote> = {
+const LOST_MIGRATION: Partial<DomainRecord> = {
   outgoing: { wasRunning: false, downtimeLimitMs: QEMU_DOWNTIME_LIMIT_MS },
 };
 
@@ -47,12 +47,12 @@ export interface AttachOptions {
 export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
   readonly #host: DomainHost;
-  readonly #ram: RamArrivals;
+  readonly #ram: IncomingRamAllocator;
   readonly #orphans: DomainOrphans;
 
   constructor(host: DomainHost) {
     this.#host = host;
-    this.#ram = new RamArrivals(host);
+    this.#ram = new IncomingRamAllocator(host);
     this.#orphans = new DomainOrphans(host);
   }
 
@@ -64,12 +64,12 @@ export class LibvirtHypervisor implements Hypervisor {
   /** Replaces the shared disks of an attached domain. Throws when the disk is full. */
   declareShared(id: DomainId, sharedDisks: readonly string[]): void {
     const host = this.#host;
-    const note = host.notes.read(id.name);
-    if (note === null && sharedDisks.length === 0) return;
+    const record = host.notes.read(id.name);
+    if (record === null && sharedDisks.length === 0) return;
     // The operator may have deleted a damaged note, which the agent has yet to replace.
     const isDeleted = (): boolean =>
       !host.notes.problemWith(id.name) && host.findQemu(id.name, id.uuid) !== null;
-    if (note !== null || isDeleted()) changeNote(host, note ?? id, { sharedDisks });
+    if (record !== null || isDeleted()) updateRecord(host, record ?? id, { sharedDisks });
   }
 
   /** Asks libvirtd nothing, because it may be down, or waiting for a frozen QEMU. */
@@ -79,7 +79,7 @@ export class LibvirtHypervisor implements Hypervisor {
     // The note may tell of a migration that has to be completed or undone.
     const problem = this.#host.notes.problemWith(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
-    attempt(() => rewriteNote(domain));
+    attempt(() => rewriteRecord(domain));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
@@ -91,7 +91,7 @@ export class LibvirtHypervisor implements Hypervisor {
     runSteps(this.#host.clock, this.#prepare(options), done);
   }
 
-  checkIncoming(description: GuestDescription, done: Completion<Remarks | null>): void {
+  checkIncoming(description: GuestDescription, done: Completion<MigrationWarnings | null>): void {
     runSteps(this.#host.clock, this.#check(description), done);
   }
 
@@ -119,7 +119,7 @@ export class LibvirtHypervisor implements Hypervisor {
       const problem = host.notes.problemWith(name);
       if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
-      let lost: Partial<DomainNote> = {};
+      let lost: Partial<DomainRecord> = {};
       if (host.notes.read(name)?.pid !== qemu.pid) {
         // A frozen QEMU cannot be asked, and only a migration freezes it.
         const wasMigrating = problem !== null || host.process(qemu).isFrozen();
@@ -127,7 +127,7 @@ export class LibvirtHypervisor implements Hypervisor {
         yield* endJob(host, name, null);
         host.notes.remove(name);
       }
-      changeNote(host, id, { ...lost, sharedDisks, pid: qemu.pid });
+      updateRecord(host, id, { ...lost, sharedDisks, pid: qemu.pid });
       return new DomainGuest(new Domain(host, referenceOf(id, qemu, baseMemoryBytes(xml))));
     } finally {
       libvirt.close();
@@ -136,7 +136,7 @@ export class LibvirtHypervisor implements Hypervisor {
 
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admit(options.description);
-    const snapshots = yield* acceptSnapshots(this.#host, options.description);
+    const snapshots = yield* validateSnapshots(this.#host, options.description);
     yield* admitArrival(this.#host, live, options.description, 'migration');
     return yield* receiveDisks(this.#disksOf(live), options, (place) =>
       this.#ram.reserving({ live: place(live), definition }, options.description, (ram) =>
@@ -145,16 +145,16 @@ export class LibvirtHypervisor implements Hypervisor {
     );
   }
 
-  *#check(description: GuestDescription): Steps<Remarks | null> {
+  *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
     const { live, definition } = this.#admit(description);
-    yield* acceptSnapshots(this.#host, description);
+    yield* validateSnapshots(this.#host, description);
     const ram = this.#ram.choose({ live, definition }, description);
-    const remarks = confirmingMetadata(ram.remarks, description);
-    const doubts = yield* admitArrival(this.#host, live, description, 'check');
+    const warnings = withMetadataConfirmed(ram.remarks, description);
+    const admissionWarnings = yield* admitArrival(this.#host, live, description, 'check');
     const diskSpace = yield* checkDisks(this.#disksOf(live), description);
     return {
-      ...remarks,
-      warnings: [...remarks.warnings, ...doubts],
+      ...warnings,
+      warnings: [...warnings.warnings, ...admissionWarnings],
       ...(diskSpace && { diskSpace }),
     };
   }
@@ -185,12 +185,12 @@ export class LibvirtHypervisor implements Hypervisor {
  * Writing the note tells the hook of the shared disks, which an older agent has not done. It also
  * replaces a damaged one that the operator has deleted.
  */
-function rewriteNote(domain: Domain): void {
-  const { sharedDisks = [], pid, incoming, outgoing } = domain.note;
+function rewriteRecord(domain: Domain): void {
+  const { sharedDisks = [], pid, incoming, outgoing } = domain.record;
   if (pid === undefined && (incoming ?? outgoing) === undefined)
-    domain.changeNote({ ...LOST_MIGRATION, pid: domain.pid });
+    domain.updateRecord({ ...LOST_MIGRATION, pid: domain.pid });
   else if (pid === undefined || sharedDisks.length > 0)
-    domain.changeNote({ pid: pid ?? domain.pid });
+    domain.updateRecord({ pid: pid ?? domain.pid });
 }
 
 /**
@@ -198,8 +198,10 @@ function rewriteNote(domain: Domain): void {
  * jobs and settings are the operator's. libvirt itself never turns `x-ignore-shared` on.
  */
 function* ignoresSharedRam(libvirt: LibvirtConnection, id: DomainId): Steps<boolean> {
-  const found = yield* call((done) => libvirt.qmp(id, 'query-migrate-capabilities', {}, done));
-  return listOf(found)
+  const capabilitiesReply = yield* call((done) =>
+    libvirt.qmp(id, 'query-migrate-capabilities', {}, done),
+  );
+  return listOf(capabilitiesReply)
     .map(fieldsOf)
     .some(({ capability, state }) => capability === 'x-ignore-shared' && state === true);
 }

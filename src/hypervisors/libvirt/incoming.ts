@@ -24,13 +24,13 @@ import type { Digests, DigestTable } from '../../ports/memory.ts';
 import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
 import type { Feeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
-import type { Remarks } from '../../ports/warnings.ts';
-import { emulatedTpms, keepingTpm } from '../../protocols/libvirt/definition.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
+import { emulatedTpms, withPersistentTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
 import {
-  allowedCookie,
   baseMemoryBytes,
   cookieText,
+  filterCookie,
   readLaunch,
 } from '../../protocols/libvirt/launch.ts';
 import { formatXml } from '../../protocols/libvirt/xml.ts';
@@ -43,15 +43,15 @@ import { DevicePipe } from '../vmm/direct/device-pipe.ts';
 import { offerDisks } from '../vmm/disks/references.ts';
 import { admitCutover } from './admission.ts';
 import { type ChosenRam, receiveDirectly } from './direct/incoming.ts';
-import { keptFiles } from './disks/kept-files.ts';
 import { sharedImagesOf } from './disks/source.ts';
+import { uncopiedFiles } from './disks/uncopied-files.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, Job } from './job.ts';
-import { confirmingMetadata, receiveMetadata } from './metadata.ts';
-import { jobLost } from './run-state.ts';
+import { receiveMetadata, withMetadataConfirmed } from './metadata.ts';
+import { jobLostError } from './run-state.ts';
 
-const WATCH_EVERY_US = 200_000;
+const WATCH_INTERVAL_US = 200_000;
 
 /** The domain as this host will run and define it. Both have passed the allow list. */
 export interface AdmittedDomain {
@@ -59,14 +59,14 @@ export interface AdmittedDomain {
   readonly definition: XmlElement;
 }
 
-interface Prepared {
+interface PreparedDomain {
   readonly socket: StreamSocket;
   /** Null if the RAM comes in QEMU's stream. */
   readonly memory: ArrivingMemory | null;
   readonly cookie: string;
   /** The disks that the destination may read memory pages from. They have passed the allow list. */
   readonly files: readonly string[];
-  readonly remarks: Remarks;
+  readonly remarks: MigrationWarnings;
 }
 
 export function* prepareDomain(
@@ -76,11 +76,11 @@ export function* prepareDomain(
     definition,
     snapshots,
   }: { readonly definition: XmlElement; readonly snapshots: readonly Snapshot[] },
-  { live, change, remarks }: ChosenRam,
+  { live, change, remarks: warnings }: ChosenRam,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
-  const { uuid, cookie: theirs, declaredShared: sharedDisks } = readLaunch(launch);
-  const cookie = allowedCookie(theirs);
+  const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readLaunch(launch);
+  const cookie = filterCookie(sourceCookie);
   // Another domain of this name may have started while the disks were being prepared.
   refuseRunning(host, name);
   yield* endAllJobs(host, name);
@@ -97,30 +97,32 @@ export function* prepareDomain(
   let memory: ArrivingMemory | null = null;
   let endWatch: (() => void) | undefined;
   try {
-    yield* dropLeftover(job.connection, id);
+    yield* removeLeftoverDomain(job.connection, id);
     // libvirt deletes the TPM state of a transient domain that fails to arrive, even a shared one.
     if (emulatedTpms(live).length > 0)
       yield* call<DomainId>((done) => job.connection.define(incoming.definition, done));
     socket = host.streams.newSocket(name);
-    const destination_xml = formatXml(withMigrationId(keepingTpm(live), options.migrationId));
+    const destination_xml = formatXml(
+      withMigrationId(withPersistentTpm(live), options.migrationId),
+    );
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
     endWatch = host.watchStart?.(name, options.onProgress);
     const answer = yield* call<Uint8Array>((done) => job.connection.prepare(phase, done));
     yield* receiveMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
-    if (qemu === null || job.loss !== null) throw jobLost(name);
+    if (qemu === null || job.loss !== null) throw jobLostError(name);
     const domain = new Domain(host, referenceOf(id, qemu, baseMemoryBytes(live)));
     domain.job = job;
-    domain.changeNote({ pid: qemu.pid });
+    domain.updateRecord({ pid: qemu.pid });
     if (change === 'gains' || change === 'keeps') host.ram.restrict(qemu.pid);
     memory = receiveDirectly(host.ram, qemu.pid, live, options);
     return new DomainIncoming(domain, options, {
       socket,
       memory,
       cookie: cookieText(answer),
-      files: keptFiles(live, options.description),
-      remarks: confirmingMetadata(remarks, options.description),
+      files: uncopiedFiles(live, options.description),
+      remarks: withMetadataConfirmed(warnings, options.description),
     });
   } catch (error) {
     memory?.close();
@@ -136,10 +138,10 @@ export function* prepareDomain(
 }
 
 /** An earlier stay may have left saved memory, which the next start would restore over newer disks. */
-function* dropLeftover(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
+function* removeLeftoverDomain(libvirt: LibvirtConnection, id: DomainId): Steps<void> {
   const isKnown = function* (): Steps<boolean> {
-    const found = yield* call<DomainId | null>((done) => libvirt.lookup(id.name, done));
-    return found?.uuid === id.uuid;
+    const existingDomain = yield* call<DomainId | null>((done) => libvirt.lookup(id.name, done));
+    return existingDomain?.uuid === id.uuid;
   };
   if (!(yield* isKnown())) return;
   if ((yield* call<DomainState>((done) => libvirt.state(id, done))).state !== 'off') return;
@@ -160,7 +162,7 @@ export function refuseRunning(host: DomainHost, name: string): void {
 export class DomainIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly reference: GuestReference;
-  readonly remarks: Remarks;
+  readonly remarks: MigrationWarnings;
   readonly #domain: Domain;
   readonly #guest: DomainGuest;
   readonly #options: IncomingOptions;
@@ -174,37 +176,39 @@ export class DomainIncoming implements IncomingGuest {
   #hasLoaded = false;
   #isClosed = false;
   /** The digests of the pages as they arrived, for verification after the VM has resumed. */
-  #kept: DigestTable | null = null;
+  #savedDigests: DigestTable | null = null;
   #ram: RamDigests | null = null;
 
   /** Throws when the link is closed. */
   constructor(
     domain: Domain,
     options: IncomingOptions,
-    { socket, memory, cookie, files, remarks }: Prepared,
+    { socket, memory, cookie, files, remarks: warnings }: PreparedDomain,
   ) {
     const { streams } = domain.host;
     this.reference = domain.reference;
-    this.remarks = remarks;
+    this.remarks = warnings;
     this.#domain = domain;
     this.#guest = new DomainGuest(domain, memory !== null);
     this.#options = options;
     this.#socket = socket;
     this.#memory = memory;
     // Perform returns only once the source QEMU has heard that the VM is loaded.
-    this.#returnPath.letGo();
-    const onEvent = (event: ByteReceiveEvent): void => this.#carried(event);
+    this.#returnPath.releaseLoadedMessage();
+    const onEvent = (event: ByteReceiveEvent): void => this.#onReceiveEvent(event);
     // A QEMU that drops its stream too early also exits, which is noticed.
-    const fed = { incoming: options, qemuPath: socket.path, onEvent, onLost: () => {} };
-    this.#feeder = memory ? new DevicePipe(fed, socket.path) : streams.openFeeder(fed, domain.pid);
+    const feederOptions = { incoming: options, qemuPath: socket.path, onEvent, onLost: () => {} };
+    this.#feeder = memory
+      ? new DevicePipe(feederOptions, socket.path)
+      : streams.openFeeder(feederOptions, domain.pid);
     const takesPages = this.#feeder.takesPages === true;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasEmpty, holdsPages: false } as const)
-      : ({ path: 'stream', takesPages, reason: remarks.streamReason ?? null } as const);
+      : ({ path: 'stream', takesPages, reason: warnings.streamReason ?? null } as const);
     this.#disks = offerDisks(options, files);
     this.#disks.allow(files);
     this.endpoint = { ...writeEndpoint({ memory: offer, keptDisks: this.#disks.secrets }), cookie };
-    if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLost(domain.id.name));
+    if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLostError(domain.id.name));
     this.#watchQemu();
   }
 
@@ -221,14 +225,14 @@ export class DomainIncoming implements IncomingGuest {
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#memory !== null && !this.#isClosed)
       return this.#memory.digests(firstPage, pageCount, done);
-    const landed = this.#isClosed ? this.#kept : this.#feeder.fedDigests();
-    if (landed !== null)
+    const receivedDigests = this.#isClosed ? this.#savedDigests : this.#feeder.fedDigests();
+    if (receivedDigests !== null)
       return this.#answer(
         done,
-        attempt(() => landed(firstPage, pageCount)),
+        attempt(() => receivedDigests(firstPage, pageCount)),
       );
-    const { host, pid, note } = this.#domain;
-    if (!this.#isClosed && note.incoming?.isFinishing === false) {
+    const { host, pid, record } = this.#domain;
+    if (!this.#isClosed && record.incoming?.isFinishing === false) {
       this.#ram ??= host.streams.openArrivedDigests(pid, this.#options);
       return this.#ram.read(firstPage, pageCount, done);
     }
@@ -240,7 +244,7 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   resume(done: Completion<Guest>): void {
-    this.#keepDigests();
+    this.#saveDigests();
     this.#guest.unfence((resumed) => {
       this.#close();
       done(resumed.ok ? succeeded(this.#guest) : resumed);
@@ -248,7 +252,7 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   arrivePaused(done: Completion<Guest>): void {
-    this.#keepDigests();
+    this.#saveDigests();
     this.#guest.arrivePaused((arrived) => {
       this.#close();
       done(arrived);
@@ -269,23 +273,23 @@ export class DomainIncoming implements IncomingGuest {
     });
   }
 
-  #keepDigests(): void {
+  #saveDigests(): void {
     if (this.#options.verify !== 'after') return;
-    this.#kept = this.#memory?.landedDigests() ?? this.#feeder.fedDigests();
+    this.#savedDigests = this.#memory?.receivedDigests() ?? this.#feeder.fedDigests();
   }
 
-  #carried(event: ByteReceiveEvent): void {
+  #onReceiveEvent(event: ByteReceiveEvent): void {
     if (event.type === 'failed' && !this.#hasLoaded) return this.#fail(event.error);
     if (event.type !== 'return') return;
     const step = attempt(() => this.#returnPath.push(event.bytes));
     if (!step.ok) return this.#fail(step.error);
     this.#hasLoaded = step.value.loaded;
-    if (step.value.forward.length > 0) this.#feeder.say(step.value.forward);
+    if (step.value.forward.length > 0) this.#feeder.sendToSource(step.value.forward);
   }
 
   #watchQemu(): void {
     const { clock } = this.#domain.host;
-    this.#watch = clock.setTimer(clock.nowUs() + WATCH_EVERY_US, () => {
+    this.#watch = clock.setTimer(clock.nowUs() + WATCH_INTERVAL_US, () => {
       const exit = this.#domain.exitError();
       if (exit === null) this.#watchQemu();
       else this.#fail(exit);

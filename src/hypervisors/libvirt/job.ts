@@ -1,6 +1,6 @@
 /** libvirt's migration job lives as long as one connection, which a keeper holds open too. */
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
+import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { attempt, call, type Steps } from '../../util/steps.ts';
 
@@ -14,15 +14,15 @@ export class Job {
   #isEnded = false;
 
   /** Opens the connection and starts its keeper. Both are noted, with `role`, before any phase. */
-  static *open(host: DomainHost, domain: DomainId, role: Partial<DomainNote>): Steps<Job> {
+  static *open(host: DomainHost, domain: DomainId, role: Partial<DomainRecord>): Steps<Job> {
     const label = host.keeperLabel(domain.name);
     const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)), label);
     try {
-      const keeper = yield* call<ProcessId>((done) => job.connection.keep(label, done));
-      const noted = attempt(() => changeNote(host, domain, { ...role, keeper }));
-      if (noted.ok) return job;
+      const keeper = yield* call<ProcessId>((done) => job.connection.startKeeper(label, done));
+      const recorded = attempt(() => updateRecord(host, domain, { ...role, keeper }));
+      if (recorded.ok) return job;
       yield* call<void>((done) => host.process(keeper).kill(done));
-      throw noted.error;
+      throw recorded.error;
     } catch (error) {
       job.connection.close();
       throw error;
@@ -44,12 +44,12 @@ export class Job {
     if (this.#isStartingKeeper || this.#isEnded || this.loss !== null) return;
     if (dead === undefined || host.process(dead).isAlive()) return;
     this.#isStartingKeeper = true;
-    this.connection.keep(this.#label, (started) => {
+    this.connection.startKeeper(this.#label, (started) => {
       this.#isStartingKeeper = false;
       if (!started.ok) return;
       const keeper = started.value;
-      const isNoted = !this.#isEnded && attempt(() => changeNote(host, domain, { keeper })).ok;
-      if (!isNoted) host.process(keeper).kill(() => {});
+      const isRecorded = !this.#isEnded && attempt(() => updateRecord(host, domain, { keeper })).ok;
+      if (!isRecorded) host.process(keeper).kill(() => {});
     });
   }
 
@@ -80,13 +80,13 @@ export function* endAllJobs(host: DomainHost, name: string): Steps<void> {
   }
 }
 
-export function changeNote(
+export function updateRecord(
   { notes, hook }: DomainHost,
   { name, uuid }: DomainId,
-  changes: Partial<DomainNote>,
+  changes: Partial<DomainRecord>,
 ): void {
-  const note = { ...notes.read(name), ...changes, name, uuid };
-  const { sharedDisks, sharedImages = [] } = note;
+  const record = { ...notes.read(name), ...changes, name, uuid };
+  const { sharedDisks, sharedImages = [] } = record;
   if (sharedDisks !== undefined) hook.keepOwners(uuid, [...sharedDisks, ...sharedImages]);
-  notes.write(note);
+  notes.write(record);
 }

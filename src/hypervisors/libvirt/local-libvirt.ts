@@ -35,7 +35,7 @@ export interface OverlaySearch {
   search(name: string, disks: readonly string[]): void;
 }
 
-export interface LocalLibvirtParts
+export interface LocalLibvirtDependencies
   extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains' | 'reviewOrphans'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
@@ -58,27 +58,27 @@ export interface LocalLibvirtParts
 }
 
 const DEFINITION = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
-const LOOK_EVERY_MS = 100;
+const POLL_INTERVAL_MS = 100;
 /** Restoring a saved VM can take long. After this, the periodic look takes the domain over. */
-const STARTED_WITHIN_US = 60_000_000;
+const START_TIMEOUT_US = 60_000_000;
 
 export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
   readonly isPresent: () => boolean;
   readonly declareShared: LocalLibvirt['declareShared'];
   readonly reviewOrphans: () => void;
-  readonly #parts: LocalLibvirtParts;
+  readonly #dependencies: LocalLibvirtDependencies;
 
-  constructor(parts: LocalLibvirtParts) {
-    this.#parts = parts;
-    this.hook = parts.hook;
-    this.declareShared = parts.declareShared;
-    this.isPresent = parts.isPresent;
-    this.reviewOrphans = parts.reviewOrphans;
+  constructor(dependencies: LocalLibvirtDependencies) {
+    this.#dependencies = dependencies;
+    this.hook = dependencies.hook;
+    this.declareShared = dependencies.declareShared;
+    this.isPresent = dependencies.isPresent;
+    this.reviewOrphans = dependencies.reviewOrphans;
   }
 
   mayRun(name: string): boolean {
-    const found = attempt(() => this.#parts.findQemu(name));
+    const found = attempt(() => this.#dependencies.findQemu(name));
     return !found.ok || found.value !== null;
   }
 
@@ -87,11 +87,11 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void {
-    this.#parts.activeDomains(paths, done);
+    this.#dependencies.activeDomains(paths, done);
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActive, clock, overlays } = this.#parts;
+    const { isSaved, wasActive, clock, overlays } = this.#dependencies;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
     const mayExist = attempt(() => this.isPresent() || wasActive(name) || isSaved(name));
     if (!(mayExist.ok && mayExist.value))
@@ -136,7 +136,7 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   check(name: string, { xml, uuid }: DomainSpec): DwcpError | null {
-    const checked = attempt(() => this.#parts.checkXml(parseXml(xml), { name, uuid }));
+    const checked = attempt(() => this.#dependencies.checkXml(parseXml(xml), { name, uuid }));
     return checked.ok ? null : checked.error;
   }
 
@@ -146,15 +146,15 @@ export class HostLibvirt implements LocalLibvirt {
     isHome: boolean,
     done: Completion<readonly string[]>,
   ): void {
-    const parts = this.#parts;
+    const dependencies = this.#dependencies;
     this.#run(done, function* (libvirt) {
       const local = yield* lookup(libvirt, name);
-      if (local !== null && local.uuid !== spec.uuid) throw namesake(name);
+      if (local !== null && local.uuid !== spec.uuid) throw domainNameConflictError(name);
       const xml =
         local !== null && isHome
           ? yield* call<string>((next) => libvirt.xml(local, DEFINITION, next))
           : spec.xml;
-      return yield* admitStart(parts, parseXml(xml));
+      return yield* admitStart(dependencies, parseXml(xml));
     });
   }
 
@@ -165,21 +165,25 @@ export class HostLibvirt implements LocalLibvirt {
     done: Completion<Guest>,
     onProgress?: OnProgress,
   ): void {
-    const endWatch = this.#parts.watchStart?.(name, onProgress);
-    runSteps(this.#parts.clock, this.#start(name, spec, isHome), (started) => {
+    const endWatch = this.#dependencies.watchStart?.(name, onProgress);
+    runSteps(this.#dependencies.clock, this.#start(name, spec, isHome), (started) => {
       endWatch?.();
       done(started);
     });
   }
 
   attach(name: string, sharedDisks: readonly string[], done: Completion<Guest>): void {
-    runSteps(this.#parts.clock, this.#attach(name, sharedDisks, didNotStart(name)), done);
+    runSteps(
+      this.#dependencies.clock,
+      this.#attach(name, sharedDisks, domainShutOffError(name)),
+      done,
+    );
   }
 
   *#start(name: string, spec: DomainSpec, isHome: boolean): Steps<Guest> {
     const started = yield* this.#connected((libvirt) => this.#create(libvirt, name, spec, isHome));
     // Whatever libvirt answered, only the domain's state tells whether it runs.
-    return yield* this.#attach(name, spec.sharedDisks, started ?? didNotStart(name));
+    return yield* this.#attach(name, spec.sharedDisks, started ?? domainShutOffError(name));
   }
 
   /** Throws if the domain was certainly not started. Returns libvirt's complaint about the start. */
@@ -191,15 +195,15 @@ export class HostLibvirt implements LocalLibvirt {
   ): Steps<DwcpError | null> {
     const domain = { name, uuid: spec.uuid };
     const local = yield* lookup(libvirt, name);
-    if (local !== null && local.uuid !== spec.uuid) throw namesake(name);
+    if (local !== null && local.uuid !== spec.uuid) throw domainNameConflictError(name);
     if (local === null || !isHome) {
-      if ((yield* stateOf(libvirt, name)).state !== 'off') throw oldCopy(name);
+      if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
       const refusal = this.check(name, spec);
       if (refusal !== null) throw refusal;
-      yield* call<void>((next) => this.#parts.checkFiles(name, spec, next));
+      yield* call<void>((next) => this.#dependencies.checkFiles(name, spec, next));
       // An old definition may have saved memory, which libvirt would restore over newer disks.
       // Any other is only replaced, because libvirt does not undefine a domain with snapshots.
-      if (local !== null && this.#parts.isSaved(name))
+      if (local !== null && this.#dependencies.isSaved(name))
         yield* call<void>((next) => libvirt.undefine(local, next));
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
@@ -208,16 +212,16 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   *#attach(name: string, sharedDisks: readonly string[], ifOff: DwcpError): Steps<Guest> {
-    const { clock, attach } = this.#parts;
-    const endUs = clock.nowUs() + STARTED_WITHIN_US;
+    const { clock, attach } = this.#dependencies;
+    const endUs = clock.nowUs() + START_TIMEOUT_US;
     let problem = 'it is still starting, or in a migration';
-    for (; clock.nowUs() < endUs; yield* sleep(clock, LOOK_EVERY_MS)) {
-      const seen = yield* tryCall<DomainState>((done) => {
+    for (; clock.nowUs() < endUs; yield* sleep(clock, POLL_INTERVAL_MS)) {
+      const stateOutcome = yield* tryCall<DomainState>((done) => {
         this.#run(done, (libvirt) => stateOf(libvirt, name));
       });
-      if (!seen.ok) problem = seen.error.message;
-      else if (seen.value.state === 'off') throw ifOff;
-      else if (seen.value.pausedBy !== 'migration') {
+      if (!stateOutcome.ok) problem = stateOutcome.error.message;
+      else if (stateOutcome.value.state === 'off') throw ifOff;
+      else if (stateOutcome.value.pausedBy !== 'migration') {
         const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
         if (guest.ok) return guest.value;
         // The next look tells whether it has just exited.
@@ -231,11 +235,13 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   #run<T>(done: Completion<T>, work: (libvirt: LibvirtConnection) => Steps<T>): void {
-    runSteps(this.#parts.clock, this.#connected(work), done);
+    runSteps(this.#dependencies.clock, this.#connected(work), done);
   }
 
   *#connected<T>(work: (libvirt: LibvirtConnection) => Steps<T>): Steps<T> {
-    const libvirt = yield* call<LibvirtConnection>((next) => this.#parts.daemon.connect(next));
+    const libvirt = yield* call<LibvirtConnection>((next) =>
+      this.#dependencies.daemon.connect(next),
+    );
     try {
       return yield* work(libvirt);
     } finally {
@@ -254,19 +260,19 @@ function* stateOf(libvirt: LibvirtConnection, name: string): Steps<DomainState> 
   return yield* call<DomainState>((next) => libvirt.state(domain, next));
 }
 
-function didNotStart(name: string): DwcpError {
+function domainShutOffError(name: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the domain "${name}" is shut off`, {
     hint: 'Its log in /var/log/libvirt/qemu says why.',
   });
 }
 
-function namesake(name: string): DwcpError {
+function domainNameConflictError(name: string): DwcpError {
   const what = `libvirt here has another domain named "${name}", with a different UUID`;
   const hint = 'Rename that domain, or start the VM on another host.';
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
 }
 
-function oldCopy(name: string): DwcpError {
+function unmanagedCopyError(name: string): DwcpError {
   const what = `libvirt here already runs a copy of "${name}" that dwcp did not start`;
   const hint = 'Its memory may be older than the disks. If so, end it with "virsh destroy".';
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, { hint });

@@ -2,49 +2,49 @@
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost, PortData } from '../../ports/libvirt/host.ts';
-import type { Remarks } from '../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
-import { memoryFileOf, refuseLostSnapshot } from '../../protocols/libvirt/snapshots.ts';
-import { RemarkList } from '../../protocols/migration/remarks.ts';
+import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
+import { WarningCollector } from '../../protocols/migration/warnings.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { packSnapshots } from './snapshots.ts';
 
-const TERMS = ['snapshots', 'checkpoints', 'portData'];
+const METADATA_KEYS = ['snapshots', 'checkpoints', 'portData'];
 
 /** Returns the keys to add to the launch data. `copied` are the names of the disks that are copied. */
 export function* describeMetadata(
-  { host, id, note }: Domain,
+  { host, id, record }: Domain,
   snapshots: readonly Snapshot[],
   copied: readonly string[],
 ): Steps<GuestDescription['launch']> {
-  const remarks = new RemarkList();
+  const warnings = new WarningCollector();
   for (const snapshot of snapshots) {
-    refuseLostSnapshot(snapshot, copied);
+    checkSnapshotSurvivesCopy(snapshot, copied);
     const file = memoryFileOf(snapshot);
-    if (file !== undefined && !isDeclaredShared(file, note.sharedDisks ?? []))
-      remarks.warn(
+    if (file !== undefined && !isDeclaredShared(file, record.sharedDisks ?? []))
+      warnings.warn(
         `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,
       );
   }
   const kinds = new Set(snapshots.map(({ kind }) => kind));
-  if (kinds.has('snapshot')) remarks.expect('snapshots', 'its snapshots', 'refuse');
-  if (kinds.has('checkpoint')) remarks.expect('checkpoints', 'its checkpoints', 'warn');
-  const portData = yield* portDataOf(host, id.uuid, remarks);
-  return { snapshots: packSnapshots(snapshots), portData, ...remarks.forLaunch };
+  if (kinds.has('snapshot')) warnings.expect('snapshots', 'its snapshots', 'refuse');
+  if (kinds.has('checkpoint')) warnings.expect('checkpoints', 'its checkpoints', 'warn');
+  const portData = yield* portDataOf(host, id.uuid, warnings);
+  return { snapshots: packSnapshots(snapshots), portData, ...warnings.launchFields };
 }
 
 function* portDataOf(
   { switchPorts }: DomainHost,
   uuid: string,
-  remarks: RemarkList,
+  warnings: WarningCollector,
 ): Steps<PortData | undefined> {
   if (switchPorts === undefined) return undefined;
   const read = yield* tryCall<PortData>((done) => switchPorts.read(uuid, done));
-  if (!read.ok) remarks.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
+  if (!read.ok) warnings.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
   if (!read.ok || Object.keys(read.value).length === 0) return undefined;
-  remarks.expect('portData', 'its Open vSwitch port data', 'warn');
+  warnings.expect('portData', 'its Open vSwitch port data', 'warn');
   return read.value;
 }
 
@@ -63,8 +63,11 @@ export function* receiveMetadata(
 }
 
 /** Tells the source that this release takes the metadata. */
-export function confirmingMetadata(remarks: Remarks, { launch }: GuestDescription): Remarks {
-  const own = new RemarkList();
-  own.honour(launch, TERMS);
-  return { ...remarks, honoured: [...remarks.honoured, ...(own.forReply?.honoured ?? [])] };
+export function withMetadataConfirmed(
+  warnings: MigrationWarnings,
+  { launch }: GuestDescription,
+): MigrationWarnings {
+  const own = new WarningCollector();
+  own.honour(launch, METADATA_KEYS);
+  return { ...warnings, honoured: [...warnings.honoured, ...(own.replyFields?.honoured ?? [])] };
 }

@@ -1,6 +1,6 @@
 /** Ends the incoming QEMUs that an earlier agent left behind, and that no record refers to. */
 import { isDeepStrictEqual } from 'node:util';
-import type { DomainHost, DomainNote } from '../../ports/libvirt/host.ts';
+import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
 import { runSteps, type Steps } from '../../util/steps.ts';
 import { Domain, referenceOf } from './domain.ts';
 import { endJob } from './job.ts';
@@ -10,7 +10,7 @@ export class DomainOrphans {
   readonly #host: DomainHost;
   #keep: ReadonlySet<string> = new Set();
   /** The notes whose clean-up failed in a review. */
-  readonly #failed: DomainNote[] = [];
+  readonly #failedCleanUps: DomainRecord[] = [];
 
   constructor(host: DomainHost) {
     this.#host = host;
@@ -20,41 +20,42 @@ export class DomainOrphans {
   *removeAll(keep: ReadonlySet<string>): Steps<readonly string[]> {
     this.#keep = keep;
     const removed: string[] = [];
-    for (const note of this.#host.notes.all()) removed.push(...(yield* this.#removeIfOrphan(note)));
+    for (const record of this.#host.notes.all())
+      removed.push(...(yield* this.#removeIfOrphan(record)));
     return removed;
   }
 
   /** Catches up on the domains whose notes were unreadable at the start, until that succeeds. */
   review(): void {
     const { notes, clock } = this.#host;
-    for (const note of [...this.#failed.splice(0), ...notes.missed()]) {
-      runSteps(clock, this.#removeIfUnchanged(note), (removed) => {
-        if (!removed.ok) this.#failed.push(note);
+    for (const record of [...this.#failedCleanUps.splice(0), ...notes.takeMissedRecords()]) {
+      runSteps(clock, this.#removeIfUnchanged(record), (removed) => {
+        if (!removed.ok) this.#failedCleanUps.push(record);
       });
     }
   }
 
   /** A note that has changed belongs to this agent, and may be that of a migration in progress. */
-  *#removeIfUnchanged(note: DomainNote): Steps<void> {
+  *#removeIfUnchanged(record: DomainRecord): Steps<void> {
     const { notes } = this.#host;
-    const problem = notes.problemWith(note.name);
+    const problem = notes.problemWith(record.name);
     if (problem !== null) throw problem;
-    if (isDeepStrictEqual(notes.read(note.name), note)) yield* this.#removeIfOrphan(note);
+    if (isDeepStrictEqual(notes.read(record.name), record)) yield* this.#removeIfOrphan(record);
   }
 
-  *#removeIfOrphan(note: DomainNote): Steps<readonly string[]> {
+  *#removeIfOrphan(record: DomainRecord): Steps<readonly string[]> {
     const host = this.#host;
-    const qemu = host.findQemu(note.name, note.uuid);
+    const qemu = host.findQemu(record.name, record.uuid);
     if (qemu === null) {
       // Only the log can tell whether the domain has left. If not, it may have saved memory here.
-      yield* endJob(host, note.name, null);
-      host.notes.remove(note.name);
+      yield* endJob(host, record.name, null);
+      host.notes.remove(record.name);
       return [];
     }
-    const reference = referenceOf(note, qemu, 0);
+    const reference = referenceOf(record, qemu, 0);
     // The domain may have been started again since the QEMU of its note ended.
-    const isNoted = (note.pid ?? qemu.pid) === qemu.pid;
-    const hasNeverRun = isNoted && note.incoming?.isFinishing === false;
+    const isRecordedProcess = (record.pid ?? qemu.pid) === qemu.pid;
+    const hasNeverRun = isRecordedProcess && record.incoming?.isFinishing === false;
     if (this.#keep.has(reference.socketPath) || !hasNeverRun) return [];
     yield* remove(new Domain(host, reference));
     return [reference.socketPath];

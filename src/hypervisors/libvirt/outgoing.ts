@@ -7,7 +7,7 @@ import type {
   RoundReport,
   TransferProgress,
 } from '../../ports/hypervisor.ts';
-import type { Begun } from '../../ports/libvirt/daemon.ts';
+import type { BeginResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
@@ -32,19 +32,19 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { passThrough } from '../vmm/carrier.ts';
-import { referToDisks } from '../vmm/disks/references.ts';
+import { useOfferedDisks } from '../vmm/disks/references.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
-import { keptFiles } from './disks/kept-files.ts';
+import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
 import { Job } from './job.ts';
 import { SOURCE_FLAGS } from './removal.ts';
-import { areDescribed, readSnapshots, setSnapshotsAside } from './snapshots.ts';
+import { matchDescribedSnapshots, readSnapshots, setSnapshotsAside } from './snapshots.ts';
 
 export const QEMU_DOWNTIME_LIMIT_MS = 300;
 /** How much downtime SPICE viewers may add. A slower one has to connect again. */
-const VIEWERS_WITHIN_US = 500_000;
+const VIEWERS_TIMEOUT_US = 500_000;
 const VIEWERS_POLL_MS = 5;
 
 export interface SourceDomain {
@@ -55,7 +55,7 @@ export interface SourceDomain {
   destroySource(done: Completion<void>): void;
 }
 
-interface Opened {
+interface MigrationResources {
   readonly job: Job;
   readonly cookie: Uint8Array;
   readonly socket: StreamSocket;
@@ -71,7 +71,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly uncompared: string | null;
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions;
-  readonly #opened: Opened;
+  readonly #resources: MigrationResources;
   readonly #carrier: Carrier;
   readonly #stopReferences: () => void;
   readonly #machine: DomainSource;
@@ -92,16 +92,16 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { streams, later } = domain.host;
     const cookie = cookieOf(options.endpoint);
-    const job = yield* begin(domain, options);
-    const files = keptFiles(parseXml(readLaunch(options.launch).xml), options);
+    const job = yield* beginMigrationJob(domain, options);
+    const files = uncopiedFiles(parseXml(readLaunch(options.launch).xml), options);
     const digests = ownCarrier
       ? null
       : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
     const offer = readEndpoint(options.endpoint).memory;
     const sendsPages = ownCarrier === undefined && offer.path === 'stream' && offer.takesPages;
-    const openCarrier = (carried: CarrierOptions): Carrier => {
-      if (sendsPages) return streams.openPageCarrier(carried, domain, options.digestKey);
-      return ownCarrier?.(carried) ?? passThrough(carried, later.bind(domain.host));
+    const openCarrier = (carrierOptions: CarrierOptions): Carrier => {
+      if (sendsPages) return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
+      return ownCarrier?.(carrierOptions) ?? passThrough(carrierOptions, later.bind(domain.host));
     };
     const socket = streams.newSocket(domain.id.name);
     try {
@@ -120,18 +120,18 @@ export class DomainOutgoing implements OutgoingMigration {
     }
   }
 
-  private constructor(vm: SourceDomain, options: OutgoingOptions, opened: Opened) {
+  private constructor(vm: SourceDomain, options: OutgoingOptions, opened: MigrationResources) {
     const { domain } = vm;
     const { clock } = domain.host;
     const { link, transferId, epoch, profile } = options;
     const offer = readEndpoint(options.endpoint).memory;
-    const theirReason = offer.path === 'stream' ? offer.reason : null;
-    this.memory = { dataPath: 'stream', reason: theirReason ?? vm.streamReason };
+    const destinationReason = offer.path === 'stream' ? offer.reason : null;
+    this.memory = { dataPath: 'stream', reason: destinationReason ?? vm.streamReason };
     this.comparesBefore = !opened.sendsPages;
     this.uncompared = opened.digests?.uncompared ?? null;
     this.#vm = vm;
     this.#options = options;
-    this.#opened = opened;
+    this.#resources = opened;
     this.#machine = new DomainSource(domain.id.name, options.maxDowntimeMs);
     this.#runner = new MachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
@@ -142,13 +142,13 @@ export class DomainOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void => this.#runner.send({ type: 'broke', error });
     const listenPath = opened.socket.path;
     // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
-    const carried = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
+    const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
     this.#carrier = opened.openCarrier({
-      ...carried,
+      ...carrierOptions,
       ramBlocks: opened.digests?.blocks,
       onFailure,
     });
-    this.#stopReferences = referToDisks(options, opened.files, domain.memoryBytes);
+    this.#stopReferences = useOfferedDisks(options, opened.files, domain.memoryBytes);
     opened.job.onLost = onFailure;
     this.#runner.listen();
   }
@@ -164,7 +164,7 @@ export class DomainOutgoing implements OutgoingMigration {
   progress(): TransferProgress {
     const { info } = this.#machine;
     const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
-    const asQemuSays = {
+    const qemuCounters = {
       zeroPages: info.zeroPages,
       duplicatePages: 0,
       deltaPages: 0,
@@ -173,7 +173,7 @@ export class DomainOutgoing implements OutgoingMigration {
       rawBytes: info.normalPages * PAGE_BYTES,
     };
     return {
-      ...(pages ?? asQemuSays),
+      ...(pages ?? qemuCounters),
       wireBytes,
       ackedBytes,
       remainingBytes: info.remainingBytes + waitingBytes,
@@ -192,7 +192,7 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    const { digests } = this.#opened;
+    const { digests } = this.#resources;
     assert(digests !== null, 'whoever sends the RAM also digests it');
     digests.read(firstPage, pageCount, done);
   }
@@ -214,8 +214,8 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#runner.stopListening();
     this.#stopReferences();
     this.#carrier.close();
-    this.#opened.digests?.close();
-    this.#opened.socket.remove();
+    this.#resources.digests?.close();
+    this.#resources.socket.remove();
     this.#cancelPending();
   }
 
@@ -241,7 +241,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   #perform(effect: DomainSourceEffect): void {
     const { domain } = this.#vm;
-    const { job, cookie, socket } = this.#opened;
+    const { job, cookie, socket } = this.#resources;
     const answer =
       (tag: DomainSourceTag): Completion<unknown> =>
       (outcome) =>
@@ -254,7 +254,7 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'readState':
         return job.connection.state(domain.id, answer(effect.tag));
       case 'noteRunning':
-        return answer(effect.tag)(attempt(() => noteRunning(domain, effect.wasRunning)));
+        return answer(effect.tag)(attempt(() => recordWasRunning(domain, effect.wasRunning)));
       case 'perform': {
         const parameters = { migrate_uri: socket.uri };
         const phase = { parameters, cookie, flags: SOURCE_FLAGS };
@@ -269,7 +269,7 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'setReading':
         return this.#carrier.setReading(effect.isReading);
       case 'drain':
-        return this.#carrier.whenCarried(() => {
+        return this.#carrier.whenDelivered(() => {
           if (!this.#isClosed) this.#runner.send({ type: 'drained' });
         });
       case 'throttle':
@@ -280,22 +280,22 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* begin(domain: Domain, options: OutgoingOptions): Steps<Job> {
+function* beginMigrationJob(domain: Domain, options: OutgoingOptions): Steps<Job> {
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs = numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DOWNTIME_LIMIT_MS;
   const outgoing = { wasRunning: false, downtimeLimitMs };
   const snapshots = yield* readSnapshots(domain);
-  if (!areDescribed(snapshots, options.launch ?? {})) throw changed(id.name);
+  if (!matchDescribedSnapshots(snapshots, options.launch ?? {})) throw domainChangedError(id.name);
   const job = yield* Job.open(host, id, { outgoing });
   domain.job = job;
   yield* setSnapshotsAside(domain, snapshots);
-  const { xml } = yield* call<Begun>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
+  const { xml } = yield* call<BeginResult>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
   if (isSameDomain(xml, readLaunch(options.launch).xml)) return job;
-  throw changed(id.name);
+  throw domainChangedError(id.name);
 }
 
-function changed(name: string): DwcpError {
+function domainChangedError(name: string): DwcpError {
   const what = `the domain "${name}" was changed after its migration began`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate it again.' });
 }
@@ -303,19 +303,19 @@ function changed(name: string): DwcpError {
 /** A viewer takes its session from the source QEMU, which cannot send it once it is frozen. */
 function* awaitViewers(domain: Domain): Steps<void> {
   const { clock } = domain.host;
-  const endUs = clock.nowUs() + VIEWERS_WITHIN_US;
+  const endUs = clock.nowUs() + VIEWERS_TIMEOUT_US;
   for (; clock.nowUs() < endUs; yield* sleep(clock, VIEWERS_POLL_MS)) {
     const spice = yield* tryCall((done) => domain.execute('query-spice', {}, done));
     if (!spice.ok || listOf(fieldsOf(spice.value)['channels']).length === 0) return;
   }
 }
 
-function noteRunning(domain: Domain, wasRunning: boolean): void {
-  const { outgoing } = domain.note;
+function recordWasRunning(domain: Domain, wasRunning: boolean): void {
+  const { outgoing } = domain.record;
   if (outgoing === undefined)
     throw new DwcpError(
       'ERR_DWCP_STORAGE',
       `the note on the migration of "${domain.id.name}" is gone`,
     );
-  domain.changeNote({ outgoing: { ...outgoing, wasRunning } });
+  domain.updateRecord({ outgoing: { ...outgoing, wasRunning } });
 }

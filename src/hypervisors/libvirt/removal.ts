@@ -21,7 +21,7 @@ const GRACE_MS = 15_000;
 const POLL_MS = 2;
 /** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
 const UNDEFINE_TRIES = 300;
-const UNDEFINE_AGAIN_MS = 100;
+const UNDEFINE_RETRY_MS = 100;
 
 type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
 
@@ -31,7 +31,7 @@ type Request = (libvirt: LibvirtConnection, done: Completion<void>) => void;
  */
 export function* remove(domain: Domain, isKnownSource = false): Steps<void> {
   const { host, id } = domain;
-  const { incoming, outgoing } = domain.note;
+  const { incoming, outgoing } = domain.record;
   // An agent that has restarted since the freeze only kills the VM.
   const isSource = isKnownSource || (outgoing !== undefined && domain.isFrozen());
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
@@ -78,16 +78,16 @@ function* undefine(domain: Domain): Steps<boolean> {
     libvirt.lookup(id.name, done);
   // Undefining a domain that libvirtd still takes for active would make it delete the TPM state.
   const undefineIfOff: Request = (libvirt, done) =>
-    libvirt.state(id, (found) => {
-      if (found.ok && found.value.state === 'off') libvirt.undefine(id, done);
-      else done(found.ok ? { ok: true, value: undefined } : found);
+    libvirt.state(id, (stateOutcome) => {
+      if (stateOutcome.ok && stateOutcome.value.state === 'off') libvirt.undefine(id, done);
+      else done(stateOutcome.ok ? { ok: true, value: undefined } : stateOutcome);
     });
   for (let tries = 0; tries < UNDEFINE_TRIES && !domain.isDetached; tries++) {
-    if (host.findQemu(id.name) !== null || domain.note.incoming?.isFinishing === false) break;
+    if (host.findQemu(id.name) !== null || domain.record.incoming?.isFinishing === false) break;
     yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
-    const known = yield* tryCall((done) => domain.ask(isKnown, done));
-    if (known.ok && known.value === null) return true;
-    yield* sleep(host.clock, UNDEFINE_AGAIN_MS);
+    const isKnownOutcome = yield* tryCall((done) => domain.ask(isKnown, done));
+    if (isKnownOutcome.ok && isKnownOutcome.value === null) return true;
+    yield* sleep(host.clock, UNDEFINE_RETRY_MS);
   }
   return false;
 }

@@ -1,17 +1,17 @@
 /** Runs the two state machines that can resume a domain: `Reclaim` and `DomainArrival`. */
 import type { LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
-import type { IncomingNote, OutgoingNote } from '../../ports/libvirt/host.ts';
+import type { IncomingDomainRecord, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
 import type { OperationEffect, OperationInput, Start } from '../../protocols/libvirt/operations.ts';
 import { Reclaim } from '../../protocols/libvirt/reclaim.ts';
-import { askAll, command } from '../../protocols/vmm/dialogue.ts';
+import { command, runCommands } from '../../protocols/vmm/dialogue.ts';
 import type { Machine } from '../../protocols/vmm/machine.ts';
 import { setCapabilities } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
-import { attempt, call, contain, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { attempt, call, callCatching, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { MachineRunner } from '../vmm/machine-runner.ts';
-import { talk } from '../vmm/run-dialogue.ts';
+import { dialogueSteps } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
@@ -20,58 +20,67 @@ type Operation = (done: Completion<unknown>) => void;
 const EXIT_POLL_MS = 100;
 const EXIT_POLLS_MAX = 100;
 
-export function reclaim(domain: Domain, note: OutgoingNote): Steps<void> {
+export function reclaim(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
   const { id, host } = domain;
-  return run(domain, new Reclaim(note.wasRunning), {
-    ...queries(domain),
-    thaw: atOnce(domain, () => domain.thaw()),
+  return run(domain, new Reclaim(record.wasRunning), {
+    ...queryOperations(domain),
+    thaw: synchronousOperation(domain, () => domain.thaw()),
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
     endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
     resume: (done) => domain.ask<void>((libvirt, next) => libvirt.resume(id, next), done),
-    restoreSettings: (done) => domain.run(restoreSettings(domain, note), done),
-    forget: atOnce(domain, () => {
+    restoreSettings: (done) => domain.run(restoreSettings(domain, record), done),
+    forget: synchronousOperation(domain, () => {
       domain.job = null;
-      domain.changeNote({ outgoing: undefined, keeper: undefined });
+      domain.updateRecord({ outgoing: undefined, keeper: undefined });
     }),
   });
 }
 
 /** With `x-ignore-shared` left on, `virsh managedsave` would save the VM without its memory. */
-function restoreSettings(domain: Domain, { downtimeLimitMs }: OutgoingNote): Steps<unknown> {
+function restoreSettings(
+  domain: Domain,
+  { downtimeLimitMs }: OutgoingDomainRecord,
+): Steps<unknown> {
   const limit = command('migrate-set-parameters', { 'downtime-limit': downtimeLimitMs });
-  return talk(domain, askAll(setCapabilities({ 'x-ignore-shared': false }), limit));
+  return dialogueSteps(domain, runCommands(setCapabilities({ 'x-ignore-shared': false }), limit));
 }
 
 /** Call it only after the commit. */
-export function arrive(domain: Domain, note: IncomingNote, staysPaused: boolean): Steps<void> {
+export function completeArrival(
+  domain: Domain,
+  record: IncomingDomainRecord,
+  staysPaused: boolean,
+): Steps<void> {
   const { name } = domain.id;
   const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
-  return run(domain, new DomainArrival(name, note.isFinishing), {
-    ...queries(domain),
-    noteFinishing: atOnce(domain, () => {
-      const gone = domain.exitError() ?? (domain.job?.loss ? jobLost(name) : null);
-      if (gone !== null) throw gone;
-      domain.changeNote({ incoming: { ...note, isFinishing: true } });
+  return run(domain, new DomainArrival(name, record.isFinishing), {
+    ...queryOperations(domain),
+    noteFinishing: synchronousOperation(domain, () => {
+      const lossError = domain.exitError() ?? (domain.job?.loss ? jobLostError(name) : null);
+      if (lossError !== null) throw lossError;
+      domain.updateRecord({ incoming: { ...record, isFinishing: true } });
     }),
     finish: (done) => {
       const { job } = domain;
       if (job !== null && job.loss === null) return job.connection.finish(name, flags, false, done);
       domain.ask<void>((libvirt, next) => libvirt.finish(name, flags, false, next), done);
     },
-    settle: (done) => domain.run(settleArrival(domain, note), done),
+    settle: (done) => domain.run(settleArrival(domain, record), done),
   });
 }
 
 /** Makes an arrived domain persistent. After a failure it may be called again. */
-export function* settleArrival(domain: Domain, note: IncomingNote): Steps<void> {
-  attempt(() => domain.changeNote({ incoming: { ...note, isFinishing: true, hasArrived: true } }));
+export function* settleArrival(domain: Domain, record: IncomingDomainRecord): Steps<void> {
+  attempt(() =>
+    domain.updateRecord({ incoming: { ...record, isFinishing: true, hasArrived: true } }),
+  );
   const defined = yield* tryCall((done) =>
-    domain.ask((libvirt, next) => libvirt.define(note.definition, next), done),
+    domain.ask((libvirt, next) => libvirt.define(record.definition, next), done),
   );
   yield* endJob(domain.host, domain.id.name, domain.job);
   domain.job = null;
   if (!defined.ok) throw defined.error;
-  domain.changeNote({ incoming: undefined, keeper: undefined });
+  domain.updateRecord({ incoming: undefined, keeper: undefined });
 }
 
 /** Ends an operator's pause, and no other. */
@@ -89,8 +98,8 @@ export function* hasCrashed({ host, id }: Domain): Steps<boolean | null> {
   const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
   try {
     for (let polls = 0; polls < EXIT_POLLS_MAX; polls += 1) {
-      const found = yield* call<DomainState>((done) => libvirt.state(id, done));
-      if (found.state === 'off') return found.hasCrashed ?? null;
+      const domainState = yield* call<DomainState>((done) => libvirt.state(id, done));
+      if (domainState.state === 'off') return domainState.hasCrashed ?? null;
       yield* sleep(host.clock, EXIT_POLL_MS);
     }
     return null;
@@ -99,14 +108,14 @@ export function* hasCrashed({ host, id }: Domain): Steps<boolean | null> {
   }
 }
 
-export function jobLost(vm: string): DwcpError {
+export function jobLostError(vm: string): DwcpError {
   const what = `libvirtd stopped at the destination during the migration of "${vm}"`;
   return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: 'Check the log of libvirtd there, then migrate again.',
   });
 }
 
-function queries(domain: Domain): Record<'lookForJob' | 'readState' | 'wait', Operation> {
+function queryOperations(domain: Domain): Record<'lookForJob' | 'readState' | 'wait', Operation> {
   const { id } = domain;
   return {
     lookForJob: (done) => domain.ask<boolean>((libvirt, next) => libvirt.hasJob(id, next), done),
@@ -115,7 +124,7 @@ function queries(domain: Domain): Record<'lookForJob' | 'readState' | 'wait', Op
   };
 }
 
-function atOnce({ host }: Domain, work: () => void): Operation {
+function synchronousOperation({ host }: Domain, work: () => void): Operation {
   return (done) => {
     const outcome = attempt(work);
     host.later(() => done(outcome));
@@ -131,10 +140,10 @@ function run<Name extends string>(
     const perform = (effect: OperationEffect<Name>): void => {
       if (effect.type === 'done') return done(effect.outcome);
       const tag = effect.operation;
-      contain(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
+      callCatching(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
     };
-    const parts = { machine, process: null, clock: host.clock, perform };
-    const runner = new MachineRunner<Name, Start, OperationEffect<Name>>(parts);
+    const dependencies = { machine, process: null, clock: host.clock, perform };
+    const runner = new MachineRunner<Name, Start, OperationEffect<Name>>(dependencies);
     runner.send({ type: 'start' });
   });
 }

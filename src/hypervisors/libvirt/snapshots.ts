@@ -9,9 +9,9 @@ import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../ports/libvirt/host.ts';
 import { readLaunch } from '../../protocols/libvirt/launch.ts';
 import {
-  acceptSnapshot,
-  forDestination,
-  invalidSnapshots,
+  invalidSnapshotsError,
+  snapshotForDestination,
+  validateSnapshot,
 } from '../../protocols/libvirt/snapshots.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
@@ -23,12 +23,12 @@ type Launch = GuestDescription['launch'];
 const UNPACKED_BYTES_MAX = 8 << 20;
 /** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
 const PACKED_LENGTH_MAX = 32 << 10;
-const QUICKLY = { params: { [constants.BROTLI_PARAM_QUALITY]: 5 } };
+const FAST_BROTLI_OPTIONS = { params: { [constants.BROTLI_PARAM_QUALITY]: 5 } };
 
 /** The domain must not be migrating. */
 export function* readSnapshots(domain: Domain): Steps<readonly Snapshot[]> {
   yield* restoreSnapshots(domain);
-  return yield* listed(domain);
+  return yield* listSnapshots(domain);
 }
 
 export function* setSnapshotsAside(domain: Domain, snapshots: readonly Snapshot[]): Steps<void> {
@@ -47,27 +47,31 @@ export function* restoreSnapshots(domain: Domain): Steps<void> {
   const { host, id } = domain;
   if (!host.snapshots.has(id.uuid)) return;
   const stored = yield* call<readonly Snapshot[]>((done) => host.snapshots.read(id.uuid, done));
-  const known = yield* listed(domain);
+  const existingSnapshots = yield* listSnapshots(domain);
   for (const snapshot of stored) {
-    if (known.some(({ kind, name }) => kind === snapshot.kind && name === snapshot.name)) continue;
+    if (
+      existingSnapshots.some(({ kind, name }) => kind === snapshot.kind && name === snapshot.name)
+    )
+      continue;
     const defined = yield* tryCall<void>((done) =>
       domain.ask((libvirt, next) => libvirt.defineSnapshot(id, snapshot, next), done),
     );
-    if (!defined.ok) throw notRestored(id, snapshot, defined.error);
+    if (!defined.ok) throw snapshotRestoreError(id, snapshot, defined.error);
   }
   host.snapshots.remove(id.uuid);
 }
 
-function listed(domain: Domain): Steps<readonly Snapshot[]> {
+function listSnapshots(domain: Domain): Steps<readonly Snapshot[]> {
   return call((done) => domain.ask((libvirt, next) => libvirt.snapshots(domain.id, next), done));
 }
 
 /** The value of `snapshots` in the launch data. */
 export function packSnapshots(snapshots: readonly Snapshot[]): string | undefined {
   if (snapshots.length === 0) return undefined;
-  const json = Buffer.from(JSON.stringify(snapshots.map(forDestination)));
+  const json = Buffer.from(JSON.stringify(snapshots.map(snapshotForDestination)));
   const packed =
-    json.length <= UNPACKED_BYTES_MAX && brotliCompressSync(json, QUICKLY).toString('base64');
+    json.length <= UNPACKED_BYTES_MAX &&
+    brotliCompressSync(json, FAST_BROTLI_OPTIONS).toString('base64');
   if (packed && packed.length <= PACKED_LENGTH_MAX) return packed;
   const what = `the metadata of the VM's ${snapshots.length} snapshots and checkpoints is too large to migrate`;
   throw new DwcpError('ERR_DWCP_LIMIT', what, {
@@ -77,7 +81,7 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
 }
 
 /** Compares only names: libvirt may reorder and reformat what it is given back. */
-export function areDescribed(snapshots: readonly Snapshot[], launch: Launch): boolean {
+export function matchDescribedSnapshots(snapshots: readonly Snapshot[], launch: Launch): boolean {
   const namesOf = (all: readonly Snapshot[]): string =>
     all
       .map(({ kind, name }) => `${kind} ${name}`)
@@ -87,14 +91,14 @@ export function areDescribed(snapshots: readonly Snapshot[], launch: Launch): bo
 }
 
 /** The destination's check. It pauses after each snapshot, whose files are checked synchronously. */
-export function* acceptSnapshots(
+export function* validateSnapshots(
   host: DomainHost,
   { name, launch }: GuestDescription,
 ): Steps<readonly Snapshot[]> {
   const id = { name, uuid: readLaunch(launch).uuid };
   const accepted: Snapshot[] = [];
   for (const told of unpack(launch)) {
-    accepted.push(acceptSnapshot(told, id, (domain) => host.checkXml(domain)));
+    accepted.push(validateSnapshot(told, id, (domain) => host.checkXml(domain)));
     yield* sleep(host.clock, 0);
   }
   return accepted;
@@ -106,10 +110,10 @@ function unpack({ snapshots }: Launch): readonly unknown[] {
   const json = attempt(() => brotliDecompressSync(Buffer.from(String(snapshots), 'base64'), limit));
   const told = json.ok && readJson(json.value.toString());
   if (Array.isArray(told)) return told;
-  throw invalidSnapshots();
+  throw invalidSnapshotsError();
 }
 
-function notRestored(id: DomainId, { kind, name }: Snapshot, cause: DwcpError): DwcpError {
+function snapshotRestoreError(id: DomainId, { kind, name }: Snapshot, cause: DwcpError): DwcpError {
   const what = `cannot give the ${kind} "${name}" of "${id.name}" back to libvirt: ${cause.message}`;
   return new DwcpError(cause.code, what, {
     hint: `The agent keeps trying. The metadata is in its data directory, in domains/${id.uuid}.snapshots.`,

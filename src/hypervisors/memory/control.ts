@@ -49,7 +49,7 @@ export const acknowledgedSchema: z.ZodType<{ readonly ok: true }> = z.object({
   ok: z.literal(true),
 });
 
-interface Waiting {
+interface PendingReply {
   readonly take: (line: string) => void;
   readonly fail: (error: DwcpError) => void;
 }
@@ -57,7 +57,7 @@ interface Waiting {
 export class GuestControl {
   readonly #socket: Socket;
   readonly #path: string;
-  #waiting: Waiting[] = [];
+  #pendingReplies: PendingReply[] = [];
   #text = '';
   #onClose: (() => void) | null = null;
   #isClosed = false;
@@ -68,7 +68,7 @@ export class GuestControl {
     socket.setEncoding('utf8');
     socket.on('data', (text: string) => this.#read(text));
     socket.on('error', () => {});
-    socket.on('close', () => this.#closed());
+    socket.on('close', () => this.#handleClose());
   }
 
   onClose(listener: () => void): void {
@@ -81,7 +81,7 @@ export class GuestControl {
    */
   ask<T>(command: string, schema: z.ZodType<T>, done: Completion<T>): void {
     if (this.#isClosed) {
-      setImmediate(() => done(failed(gone(this.#path))));
+      setImmediate(() => done(failed(guestGoneError(this.#path))));
       return;
     }
     let answered = false;
@@ -104,7 +104,7 @@ export class GuestControl {
         ),
       );
     }, REPLY_TIMEOUT_MS);
-    this.#waiting.push({
+    this.#pendingReplies.push({
       fail: (error) => once(failed(error)),
       take: (line) => once(parse(line, schema, command)),
     });
@@ -120,16 +120,16 @@ export class GuestControl {
     this.#text += text;
     const lines = this.#text.split('\n');
     this.#text = lines.pop() ?? '';
-    for (const line of lines) this.#waiting.shift()?.take(line);
+    for (const line of lines) this.#pendingReplies.shift()?.take(line);
     if (this.#text.length > LINE_BYTES_MAX) this.#socket.destroy();
   }
 
-  #closed(): void {
+  #handleClose(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const one of waiting) one.fail(gone(this.#path));
+    const waiting = this.#pendingReplies;
+    this.#pendingReplies = [];
+    for (const one of waiting) one.fail(guestGoneError(this.#path));
     this.#onClose?.();
   }
 }
@@ -151,7 +151,7 @@ export function connectControl(
       if (isPossible() && performance.now() < deadlineMs) {
         setTimeout(attempt, CONNECT_INTERVAL_MS);
       } else {
-        done(failed(gone(path, cause)));
+        done(failed(guestGoneError(path, cause)));
       }
     });
   };
@@ -176,7 +176,7 @@ function parse<T>(line: string, schema: z.ZodType<T>, command: string): Outcome<
   );
 }
 
-function gone(path: string, cause?: unknown): DwcpError {
+function guestGoneError(path: string, cause?: unknown): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
     `the built-in test VM does not answer on its control socket ${path}`,

@@ -7,7 +7,7 @@ import { existsSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { HOST_RECORDS } from '../host-records.ts';
-import { identifyProcess } from '../process-fence.ts';
+import { identifyProcess } from '../process-control.ts';
 import { ifPresent, listRecordFiles, readRecordFile } from '../record-file.ts';
 import { shortPath } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
@@ -86,8 +86,10 @@ export function listUnfiledGuests(dataDir: string): readonly FoundGuest[] {
     // So also check that the socket exists in ours.
     const isOurs = dirname(socketPath) === directory && existsSync(socketPath);
     if (!isOurs || readGuestFile(socketPath) !== null) return [];
-    const found = identifyProcess(pid);
-    return found === null ? [] : [{ ...found, name: '', process: null, socketPath }];
+    const processIdentity = identifyProcess(pid);
+    return processIdentity === null
+      ? []
+      : [{ ...processIdentity, name: '', process: null, socketPath }];
   });
 }
 

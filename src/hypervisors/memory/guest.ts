@@ -42,13 +42,13 @@ export class MemoryGuest implements Guest {
       machine: { architecture: process.architecture },
       launch: {},
     };
-    process.onGone(() => this.#exited());
+    process.onGone(() => this.#handleExit());
   }
 
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
     // An incoming guest's process may exit before this listener is registered.
-    if (this.#hasExited) this.#exited();
+    if (this.#hasExited) this.#handleExit();
   }
 
   /** Registers a clean-up for `detach`, such as unmapping the guest's memory. */
@@ -135,7 +135,7 @@ export class MemoryGuest implements Guest {
     this.#process.host.later(() => done(opened));
   }
 
-  #exited(): void {
+  #handleExit(): void {
     const wasKilled = this.#isKilled;
     this.#hasExited = true;
     this.detach();

@@ -19,7 +19,7 @@ import {
 } from '../../ports/memory.ts';
 import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
-import { listDigests, listedRun } from '../../protocols/migration/digest-runs.ts';
+import { listDigests, perPageRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
@@ -37,7 +37,7 @@ export interface MemoryIncomingOptions extends IncomingOptions {
  * Every byte of a page's digest has this value if the page was not received over the current
  * connection; see `native/engine/transfer/transfer.h`.
  */
-const NEVER_LANDED = 0xff;
+const NOT_RECEIVED_DIGEST_BYTE = 0xff;
 
 export class MemoryIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint = {};
@@ -48,12 +48,12 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #region: Region;
   readonly #host: PageHost;
   readonly #digestKey: DigestKey;
-  readonly #hasBefore: boolean;
+  readonly #hasEarlierPages: boolean;
   /**
    * Digests of the pages received before the migration was interrupted. Each entry covers a block
    * of pages, and its key is the block's first page.
    */
-  readonly #before = new Map<number, Uint8Array>();
+  readonly #earlierDigests = new Map<number, Uint8Array>();
   #table: DigestTable | null = null;
   #isResumed = false;
 
@@ -65,7 +65,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#region = region;
     const { link, transferId, epoch, digestKey } = options;
     this.#digestKey = digestKey;
-    this.#hasBefore = options.isResumed;
+    this.#hasEarlierPages = options.isResumed;
     let isOpen = true;
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region, isZeroCopy: true },
@@ -106,7 +106,7 @@ export class MemoryIncoming implements IncomingGuest {
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    const digests = this.#landed(firstPage, pageCount);
+    const digests = this.#readReceivedDigests(firstPage, pageCount);
     this.#host.later(() => done(digests));
     const isLast = (firstPage + pageCount) * PAGE_BYTES >= this.#guest.description.memoryBytes;
     if (isLast && this.#isResumed) this.#closeReceiver();
@@ -120,9 +120,9 @@ export class MemoryIncoming implements IncomingGuest {
   ): void {
     const hashed = attempt(() => {
       const region = this.#region;
-      if (this.#hasBefore) {
+      if (this.#hasEarlierPages) {
         const digests = this.#host.digestPages(region, firstPage, pageCount, this.#digestKey);
-        this.#before.set(firstPage, digests);
+        this.#earlierDigests.set(firstPage, digests);
       }
       return this.#host.hashPages({ region, firstPage, key }, pageCount);
     });
@@ -135,14 +135,15 @@ export class MemoryIncoming implements IncomingGuest {
   }
 
   /** The digests of the received pages. They are lost if the link closes before the first is read. */
-  #landed(firstPage: number, pageCount: number): Outcome<Digests> {
+  #readReceivedDigests(firstPage: number, pageCount: number): Outcome<Digests> {
     try {
       this.#table ??= this.#receiver.digestTable();
-      const landed = this.#table(firstPage, pageCount);
-      if (this.#before.size === 0) return succeeded(landed);
-      const digests = listDigests(landed);
-      for (const [first, before] of this.#before) fillIn(digests, firstPage, before, first);
-      return succeeded([listedRun(digests)]);
+      const receivedDigests = this.#table(firstPage, pageCount);
+      if (this.#earlierDigests.size === 0) return succeeded(receivedDigests);
+      const digests = listDigests(receivedDigests);
+      for (const [first, before] of this.#earlierDigests)
+        fillDigestGaps(digests, firstPage, before, first);
+      return succeeded([perPageRun(digests)]);
     } catch (cause) {
       return failed(
         new DwcpError(
@@ -175,7 +176,7 @@ export class MemoryIncoming implements IncomingGuest {
  * Fills the gaps in `digests` after an interrupted migration has continued. A page that arrived
  * only before the interruption gets its digest from `before`, which covers the pages received then.
  */
-function fillIn(
+function fillDigestGaps(
   digests: Uint8Array,
   firstPage: number,
   before: Uint8Array,
@@ -187,7 +188,7 @@ function fillIn(
     const from = at + shift;
     if (from < 0 || from >= before.length) continue;
     const digest = digests.subarray(at, at + PAGE_DIGEST_BYTES);
-    if (digest.every((byte) => byte === NEVER_LANDED)) {
+    if (digest.every((byte) => byte === NOT_RECEIVED_DIGEST_BYTE)) {
       digests.set(before.subarray(from, from + PAGE_DIGEST_BYTES), at);
     }
   }

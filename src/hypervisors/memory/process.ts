@@ -3,7 +3,7 @@ import { createTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
-import * as fence from '../process-fence.ts';
+import * as processControl from '../process-control.ts';
 import {
   acknowledgedSchema,
   connectControl,
@@ -55,10 +55,10 @@ function nativeProcess(
       control.ask(command, acknowledgedSchema, (outcome) => {
         done(outcome.ok ? succeeded(undefined) : outcome);
       }),
-    isFrozen: () => fence.allThreadsStopped(reference),
-    freeze: (done) => fence.freeze(reference, done),
-    thaw: () => fence.thaw(reference),
-    kill: (done) => fence.kill(reference, done),
+    isFrozen: () => processControl.allThreadsStopped(reference),
+    freeze: (done) => processControl.freeze(reference, done),
+    thaw: () => processControl.thaw(reference),
+    kill: (done) => processControl.kill(reference, done),
     map: () => mapGuestMemory(process),
     track: (region) => createTracker({ backend: 'auto', pid, address: BigInt(address), region }),
     onGone: (listener) => control.onClose(listener),
@@ -91,9 +91,12 @@ export function openGuest(
 }
 
 function identify({ name, socketPath, startTicks }: ExpectedGuest, pid: number): GuestReference {
-  const found = fence.identifyProcess(pid);
-  if (found !== null && (startTicks === undefined || startTicks === found.startTicks))
-    return { kind: 'memory', name, ...found, socketPath };
+  const processIdentity = processControl.identifyProcess(pid);
+  if (
+    processIdentity !== null &&
+    (startTicks === undefined || startTicks === processIdentity.startTicks)
+  )
+    return { kind: 'memory', name, ...processIdentity, socketPath };
   throw new DwcpError(
     'ERR_DWCP_GUEST_UNKNOWN',
     `cannot reconnect to the VM's process: another process answers at ${socketPath}`,

@@ -35,8 +35,8 @@ export function withChardevs(
     if (changed === null || changed === chardev) return [option];
     if (name === 'chardev') return [{ name, value: String(changed) }];
     // Keep the id that QEMU would have given the device.
-    const earlier = options.slice(0, at).filter((each) => each.name === name);
-    const id = name === 'debugcon' ? name : `${name}${earlier.length}`;
+    const earlierOptions = options.slice(0, at).filter((each) => each.name === name);
+    const id = name === 'debugcon' ? name : `${name}${earlierOptions.length}`;
     const isShared = WITH_MONITOR.test(value ?? '');
     return [
       { name: 'chardev', value: String(changed.with({ id, mux: isShared ? 'on' : null })) },

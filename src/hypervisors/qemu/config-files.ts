@@ -10,25 +10,28 @@ import { type CommandOption, readCommandLine, writeCommandLine } from '../vmm/co
 const FILE_BYTES_MAX = 256 * 1024;
 
 /** The sections whose option has another name. */
-const RENAMED: ReadonlyMap<string, string> = new Map([
+const OPTION_BY_SECTION: ReadonlyMap<string, string> = new Map([
   ['memory', 'm'],
   ['smp-opts', 'smp'],
   ['boot-opts', 'boot'],
   ['acpi', 'acpitable'],
 ]);
-const SAME_NAME: ReadonlySet<string> = new Set([
+const SECTIONS_NAMED_AS_OPTION: ReadonlySet<string> = new Set([
   ...['device', 'drive', 'chardev', 'netdev', 'net', 'nic', 'object', 'audiodev', 'tpmdev'],
   ...['fsdev', 'machine', 'accel', 'global', 'rtc', 'name', 'numa', 'smbios', 'fw_cfg', 'iscsi'],
   ...['option-rom', 'overcommit', 'icount', 'action', 'msg', 'vnc', 'spice', 'mon', 'trace'],
 ]);
 
 /** Throws `ERR_DWCP_UNSUPPORTED` if a file cannot be read, or has a section that no option expresses. */
-export function withConfigFiles(args: readonly string[], folder: string): readonly string[] {
+export function withConfigFiles(
+  args: readonly string[],
+  workingDirectory: string,
+): readonly string[] {
   const options = readCommandLine(args);
   if (!options.some(({ name }) => name === 'readconfig')) return args;
   const inlined = options.flatMap((option) => {
     if (option.name !== 'readconfig') return [option];
-    const path = resolve(folder, option.value ?? '');
+    const path = resolve(workingDirectory, option.value ?? '');
     return configOptions(read(path), path);
   });
   return writeCommandLine(inlined);
@@ -43,11 +46,18 @@ export function configOptions(text: string, path: string): readonly CommandOptio
     const [, group, id] = /^\[([\w-]+)(?:\s+"([^"]+)")?\]/.exec(line) ?? [];
     const [, key, value = ''] = /^\s*([^\s=,]+)\s+=\s*"([^"]*)"/.exec(line) ?? [];
     const section = sections.at(-1);
-    if (group !== undefined && (SAME_NAME.has(group) || RENAMED.has(group))) {
+    if (
+      group !== undefined &&
+      (SECTIONS_NAMED_AS_OPTION.has(group) || OPTION_BY_SECTION.has(group))
+    ) {
       const pairs = id === undefined ? [] : [pair('id', id)];
-      sections.push({ name: RENAMED.get(group) ?? group, pairs });
+      sections.push({ name: OPTION_BY_SECTION.get(group) ?? group, pairs });
     } else if (key !== undefined && section !== undefined) section.pairs.push(pair(key, value));
-    else throw unusable(path, `dwcp cannot express line ${index + 1} as a command-line option`);
+    else
+      throw unusableConfigError(
+        path,
+        `dwcp cannot express line ${index + 1} as a command-line option`,
+      );
   }
   return sections.flatMap(({ name, pairs }) =>
     pairs.length === 0 ? [] : [{ name, value: pairs.join() }],
@@ -59,12 +69,12 @@ function read(path: string): string {
     const stat = statSync(path);
     if (stat.isFile() && stat.size <= FILE_BYTES_MAX) return readFileSync(path, 'utf8');
   } catch (cause) {
-    throw unusable(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);
+    throw unusableConfigError(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }
-  throw unusable(path, `it is not a regular file of at most ${FILE_BYTES_MAX} bytes`);
+  throw unusableConfigError(path, `it is not a regular file of at most ${FILE_BYTES_MAX} bytes`);
 }
 
-function unusable(path: string, why: string): DwcpError {
+function unusableConfigError(path: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot take along -readconfig ${path}: ${why}`, {
     hint: "Restore the file as QEMU read it, or start the VM with its content on QEMU's command line.",
   });

@@ -27,7 +27,7 @@ const OWN_OPTIONS: ReadonlySet<string> = new Set([
  * Per-process options that are translated instead of dropped. `-no-shutdown` must move with the VM,
  * and older dwcp releases accept it from a peer only in its `-action` spelling.
  */
-const KEPT: ReadonlyMap<string, CommandOption> = new Map([
+const TRANSLATED_OPTIONS: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],
 ]);
 
@@ -41,11 +41,11 @@ const RUNS_PROGRAMS =
 export function portableArguments(args: readonly string[], runDirectory: string | null): string[] {
   const options = readCommandLine(args);
   const monitors = new Set(options.flatMap((option) => chardevMonitorOf(option)?.chardev ?? []));
-  const kept = options.flatMap((option) => {
+  const portableOptions = options.flatMap((option) => {
     const { name, value } = option;
     // Only a file that could not be read is still named. A migration tries again, or refuses.
     if (name === 'readconfig') return [option];
-    if (OWN_OPTIONS.has(name)) return KEPT.get(name) ?? [];
+    if (OWN_OPTIONS.has(name)) return TRANSLATED_OPTIONS.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
     const chardev = Settings.read(value ?? '', 'backend');
     // Drop the chardevs of monitors, except a multiplexed one, which devices such as a serial port
@@ -53,7 +53,7 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     const isMonitor = monitors.has(chardev.get('id') ?? '') && !chardev.isOn('mux');
     return name === 'chardev' && isMonitor ? [] : [option];
   });
-  const written = writeCommandLine(kept);
+  const written = writeCommandLine(portableOptions);
   if (runDirectory === null) return written;
   return written.map((arg) => arg.replaceAll(runDirectory, RUN_DIRECTORY));
 }
@@ -77,7 +77,7 @@ export function chardevMonitorOf({
 }
 
 /** The source's side of `checkArguments`. Throws `ERR_DWCP_LIMIT` for what no destination accepts. */
-export function withinLimits(args: readonly string[]): readonly string[] {
+export function requireArgumentLimits(args: readonly string[]): readonly string[] {
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_LIMIT', `the VM's command line has ${what}`, {
       hint,
@@ -101,13 +101,15 @@ export function withinLimits(args: readonly string[]): readonly string[] {
 /** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
 export function checkArguments(args: unknown): readonly string[] {
   if (!Array.isArray(args) || args.length > ARGUMENTS_MAX) {
-    throw refused(`launch arguments must be a list of at most ${ARGUMENTS_MAX} strings`);
+    throw invalidArgumentsError(
+      `launch arguments must be a list of at most ${ARGUMENTS_MAX} strings`,
+    );
   }
   return args.map((arg: unknown) => {
     if (typeof arg === 'string' && arg.length <= ARGUMENT_BYTES_MAX && !arg.includes('\0')) {
       return arg;
     }
-    throw refused('a launch argument is not a string, or is too long');
+    throw invalidArgumentsError('a launch argument is not a string, or is too long');
   });
 }
 
@@ -117,7 +119,7 @@ export function checkPeerArguments(args: readonly string[]): readonly string[] {
     const option = { name: optionName(args[at - 1] ?? ''), value: arg };
     const isMonitor = chardevMonitorOf(option) !== null;
     if (!OWN_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAMS.test(arg) && !isMonitor) continue;
-    throw refused(
+    throw invalidArgumentsError(
       `the destination does not accept the argument "${arg.slice(0, 80)}" from another host`,
     );
   }
@@ -129,7 +131,7 @@ function optionName(arg: string): string {
   return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
 }
 
-function refused(what: string): DwcpError {
+function invalidArgumentsError(what: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PROTOCOL',
     `refusing the command line for the destination QEMU: ${what}`,

@@ -21,16 +21,16 @@ version virtfs watchdog-action win2k-hack xen-attach xen-domid xen-domid-restric
 export function refuseMisspelled(args: readonly string[]): void {
   for (const { name } of readCommandLine(args)) {
     if (name.length < 5 || OPTIONS.includes(name)) continue;
-    const meant = OPTIONS.find((option) => isOneSlipApart(name, option));
-    if (meant === undefined) continue;
+    const intendedOption = OPTIONS.find((option) => isOneTypoApart(name, option));
+    if (intendedOption === undefined) continue;
     throw new DwcpError('ERR_DWCP_USAGE', `QEMU has no option -${name}`, {
-      hint: `Did you mean -${meant}?`,
+      hint: `Did you mean -${intendedOption}?`,
     });
   }
 }
 
 /** One letter is missing, added, wrong or out of place. */
-function isOneSlipApart(one: string, other: string): boolean {
+function isOneTypoApart(one: string, other: string): boolean {
   const shortened = (word: string): readonly string[] => [
     word,
     ...[...word].map((_, at) => word.slice(0, at) + word.slice(at + 1)),

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { longPath } from '../short-path.ts';
 import { type CommandOption, Settings } from '../vmm/command-line.ts';
-import { placed } from '../vmm/inventory.ts';
-import { SELDOM } from '../vmm/parse-options.ts';
+import { resolveImagePath } from '../vmm/inventory.ts';
+import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { RUN_DIRECTORY } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
@@ -32,7 +32,7 @@ export const monitorsSchema: z.ZodType<readonly Monitor[]> = z
 /** The unix-socket monitors of a command line, except the agent's socket `own`. */
 export function readMonitors(
   options: readonly CommandOption[],
-  folder: string,
+  workingDirectory: string,
   own: string,
 ): readonly Monitor[] {
   const sockets = new Map<string, string>();
@@ -42,13 +42,18 @@ export function readMonitors(
     if (path === null) continue;
     sockets.set(settings.get('id') ?? '', path);
   }
-  const found = options.flatMap((option): readonly Monitor[] => {
+  const monitors = options.flatMap((option): readonly Monitor[] => {
     const path = socketOf(option, sockets);
     if (path === null) return [];
     const isOurs = path.startsWith(RUN_DIRECTORY);
-    return [{ path: isOurs ? path : placed(path, folder), isControl: isControl(option) }];
+    return [
+      {
+        path: isOurs ? path : resolveImagePath(path, workingDirectory),
+        isControl: isControl(option),
+      },
+    ];
   });
-  return found.filter(({ path }) => path !== own).slice(0, MONITORS_MAX);
+  return monitors.filter(({ path }) => path !== own).slice(0, MONITORS_MAX);
 }
 
 function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): string | null {
@@ -67,7 +72,7 @@ function isControl(option: CommandOption): boolean {
 
 /** Validates a peer's list of monitors. A malformed list yields no monitors. */
 export function asMonitors(value: unknown): readonly Monitor[] {
-  const checked = monitorsSchema.safeParse(value ?? [], SELDOM);
+  const checked = monitorsSchema.safeParse(value ?? [], JITLESS_PARSE_OPTIONS);
   return checked.success ? checked.data : [];
 }
 

@@ -15,14 +15,14 @@ import type { Qmp } from '../vmm/qmp.ts';
 const NAME = 'dwcp-passed';
 
 /** Wraps the answer to a command that has been sent, so that awaiting it does not wait for QEMU. */
-interface Sent {
+interface SentCommand {
   readonly answer: Promise<unknown>;
 }
 
 export class PassedSockets {
   readonly #runDirectory: string;
-  #turn: Promise<unknown> = Promise.resolve();
-  #incoming: Server | null = null;
+  #queueTail: Promise<unknown> = Promise.resolve();
+  #incomingServer: Server | null = null;
 
   constructor(runDirectory: string) {
     this.#runDirectory = runDirectory;
@@ -30,22 +30,22 @@ export class PassedSockets {
 
   /** Commands keep their order: a `migrate_cancel` must not overtake its `migrate`. */
   ask(qmp: Qmp, command: string, args: QmpArguments): Promise<unknown> {
-    const sent = this.#turn.then(() => this.#send(qmp, command, args));
-    this.#turn = sent.catch(() => {});
+    const sent = this.#queueTail.then(() => this.#send(qmp, command, args));
+    this.#queueTail = sent.catch(() => {});
     return sent.then(({ answer }) => answer);
   }
 
   close(): void {
-    this.#incoming?.close();
-    this.#incoming = null;
+    this.#incomingServer?.close();
+    this.#incomingServer = null;
   }
 
-  async #send(qmp: Qmp, command: string, args: QmpArguments): Promise<Sent> {
+  async #send(qmp: Qmp, command: string, args: QmpArguments): Promise<SentCommand> {
     const path = /^unix:(.+)$/s.exec(String(args['uri']))?.[1];
     if (command === 'migrate' && path !== undefined) {
       const socket = connect(path);
       await once(socket, 'connect');
-      await pass(qmp, socket).finally(() => socket.destroy());
+      await passSocket(qmp, socket).finally(() => socket.destroy());
       return { answer: askWithDescriptor(qmp, command, { ...args, uri: `fd:${NAME}` }) };
     }
     if (command === 'migrate-incoming' && path !== undefined) {
@@ -64,11 +64,11 @@ export class PassedSockets {
   async #awaitStream(qmp: Qmp, path: string, args: QmpArguments): Promise<void> {
     this.close();
     const server = await this.#listen(path);
-    this.#incoming = server;
+    this.#incomingServer = server;
     server.once('connection', (socket) => {
       this.close();
       const uri = `fd:${NAME}`;
-      pass(qmp, socket)
+      passSocket(qmp, socket)
         .finally(() => socket.destroy())
         .then(() => qmp.ask('migrate-incoming', { ...args, uri }))
         // Before 9.1, QEMU refuses `exit-on-error`.
@@ -81,7 +81,7 @@ export class PassedSockets {
   async #serve(qmp: Qmp): Promise<unknown> {
     const server = await this.#listen(this.#nbdPath());
     try {
-      await pass(qmp, server).finally(() => server.close());
+      await passSocket(qmp, server).finally(() => server.close());
       const addr = { type: 'fd', data: { str: NAME } };
       return await askWithDescriptor(qmp, 'nbd-server-start', { addr });
     } catch (error) {
@@ -113,7 +113,7 @@ export class PassedSockets {
   }
 }
 
-function pass(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
+function passSocket(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
   socket.on('error', () => {});
   return qmp.giveConnection(NAME, { fd: () => descriptorOf(socket) });
 }

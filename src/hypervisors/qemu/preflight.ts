@@ -2,13 +2,13 @@
 import { existsSync } from 'node:fs';
 import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { QmpAsker } from '../vmm/qmp.ts';
+import type { QmpClient } from '../vmm/qmp.ts';
 
 /**
  * Refuses relative disk paths that no longer resolve. QEMU reopens its disks by name at the
  * switchover, and a daemonized QEMU has changed its working directory.
  */
-export async function checkNames(qmp: QmpAsker, pid: number): Promise<void> {
+export async function checkNames(qmp: QmpClient, pid: number): Promise<void> {
   for (const { inserted } of await qmp.ask<
     readonly { readonly inserted?: { readonly file: string; readonly ro: boolean } }[]
   >('query-block')) {
@@ -23,7 +23,7 @@ export async function checkNames(qmp: QmpAsker, pid: number): Promise<void> {
 }
 
 /** Refuses a VM with a running block job, which would crash QEMU at the switchover. */
-export async function checkJobs(qmp: QmpAsker): Promise<void> {
+export async function checkJobs(qmp: QmpClient): Promise<void> {
   const [job] =
     await qmp.ask<readonly { readonly device: string; readonly type: string }[]>(
       'query-block-jobs',
@@ -37,7 +37,7 @@ export async function checkJobs(qmp: QmpAsker): Promise<void> {
 
 /** The machine type by its versioned name, and the RAM size. */
 export async function describeMachine(
-  qmp: QmpAsker,
+  qmp: QmpClient,
 ): Promise<{ readonly memoryBytes: number; readonly machine: Readonly<Record<string, string>> }> {
   const [memory, type, cpus] = await Promise.all([
     qmp.ask<{ readonly 'base-memory': number }>('query-memory-size-summary'),

@@ -13,11 +13,11 @@ import type {
   Throttle,
 } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
-import { complete, guestError, promised } from '../../util/promised.ts';
-import * as fence from '../process-fence.ts';
+import { complete, toDwcpError, toPromise } from '../../util/promised.ts';
+import * as processControl from '../process-control.ts';
 import { ThreadThrottle } from '../thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
-import { asSaid, openQmp, stderrTail } from '../vmm/launch.ts';
+import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { PassedSockets } from './passed-sockets.ts';
@@ -27,13 +27,13 @@ import { RunRecords } from './run-directory.ts';
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
  * we assume that only the connection was lost.
  */
-const EXIT_WITHIN_MS = 30_000;
+const EXIT_TIMEOUT_MS = 30_000;
 
 export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly storage: ProcessStorage;
   readonly runDirectory: string;
-  hasHeardAll = false;
+  hasDeliveredAllEvents = false;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   readonly #listener: QmpListener = {
@@ -43,13 +43,13 @@ export class RealQemuProcess implements QemuProcess {
     onClose: ({ code, cause }) => {
       // After a failed write, Node closes the socket without reading the rest.
       const isCutShort = (cause as NodeJS.ErrnoException | undefined)?.syscall === 'write';
-      this.hasHeardAll = !isCutShort && code !== 'ERR_DWCP_PROTOCOL';
-      this.#disconnected();
+      this.hasDeliveredAllEvents = !isCutShort && code !== 'ERR_DWCP_PROTOCOL';
+      this.#onDisconnected();
     },
   };
   readonly #throttle: ThreadThrottle;
   /** Null if QEMU can open the sockets in its run directory itself. */
-  readonly #passed: PassedSockets | null;
+  readonly #passedSockets: PassedSockets | null;
   #qmp: Promise<Qmp> | null;
   /** The value of `#qmp`, once a command has gone through it. */
   #open: Qmp | null = null;
@@ -57,12 +57,17 @@ export class RealQemuProcess implements QemuProcess {
   #hasExited = false;
 
   /** `qmp` is null if no connection is open yet. A QEMU that is shut out cannot enter its run directory. */
-  constructor(reference: GuestReference, runDirectory: string, qmp: Qmp | null, isShutOut = false) {
+  constructor(
+    reference: GuestReference,
+    runDirectory: string,
+    qmp: Qmp | null,
+    needsPassedSockets = false,
+  ) {
     this.reference = reference;
     this.storage = processStorage(reference);
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
-    this.#passed = isShutOut ? new PassedSockets(runDirectory) : null;
+    this.#passedSockets = needsPassedSockets ? new PassedSockets(runDirectory) : null;
     qmp?.subscribe(this.#listener);
     this.#qmp = qmp === null ? null : Promise.resolve(qmp);
   }
@@ -93,12 +98,12 @@ export class RealQemuProcess implements QemuProcess {
     const opening = this.qmp();
     opening.then(
       (qmp) => {
-        const passed = this.#passed;
+        const passed = this.#passedSockets;
         if (passed !== null) return complete(() => passed.ask(qmp, command, args), done);
         if (this.#qmp === opening) this.#open = qmp;
         qmp.execute(command, args, done);
       },
-      (error: unknown) => done(failed(guestError(error))),
+      (error: unknown) => done(failed(toDwcpError(error))),
     );
   }
 
@@ -117,9 +122,9 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   exitError(): DwcpError | null {
-    if (fence.isAlive(this.reference)) return null;
+    if (processControl.isAlive(this.reference)) return null;
     const { name, pid } = this.reference;
-    const what = `QEMU of "${name}" (pid ${pid}) is gone${asSaid(this.runDirectory)}`;
+    const what = `QEMU of "${name}" (pid ${pid}) is gone${stderrSuffix(this.runDirectory)}`;
     const error = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: "Check QEMU's output, and the kernel log for an out-of-memory kill.",
     });
@@ -131,15 +136,15 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   isFrozen(): boolean {
-    return fence.allThreadsStopped(this.reference);
+    return processControl.allThreadsStopped(this.reference);
   }
 
   freeze(done: Completion<void>): void {
-    fence.freeze(this.reference, done);
+    processControl.freeze(this.reference, done);
   }
 
   thaw(): void {
-    fence.thaw(this.reference);
+    processControl.thaw(this.reference);
   }
 
   throttle(throttle: Throttle, done: Completion<void>): void {
@@ -152,7 +157,7 @@ export class RealQemuProcess implements QemuProcess {
 
   kill(done: Completion<void>): void {
     complete(async () => {
-      await promised<void>((killed) => fence.kill(this.reference, killed));
+      await toPromise<void>((killed) => processControl.kill(this.reference, killed));
       this.#disconnect();
       removeRunDirectory(this.runDirectory);
     }, done);
@@ -171,12 +176,12 @@ export class RealQemuProcess implements QemuProcess {
     return new RunRecords(this.runDirectory).pauseCause();
   }
 
-  notePauseCause(cause: PauseCause): void {
-    new RunRecords(this.runDirectory).notePauseCause(cause);
+  recordPauseCause(cause: PauseCause): void {
+    new RunRecords(this.runDirectory).recordPauseCause(cause);
   }
 
   #disconnect(): void {
-    this.#passed?.close();
+    this.#passedSockets?.close();
     this.#qmp?.then(
       (qmp) => qmp.close(),
       () => {},
@@ -190,17 +195,20 @@ export class RealQemuProcess implements QemuProcess {
    * its socket before the process ends. Polling continues even if a new connection is attempted
    * meanwhile.
    */
-  #disconnected(): void {
-    this.#passed?.close();
+  #onDisconnected(): void {
+    this.#passedSockets?.close();
     this.#qmp = null;
     this.#open = null;
     const { name, pid } = this.reference;
-    fence.pollUntil(
+    processControl.pollUntil(
       {
-        holds: () => !fence.isAlive(this.reference),
+        holds: () => !processControl.isAlive(this.reference),
         isPossible: () => !this.#isDetached && !this.#hasExited,
       },
-      { timeoutMs: EXIT_WITHIN_MS, complaint: `QEMU of "${name}" (pid ${pid}) is still running` },
+      {
+        timeoutMs: EXIT_TIMEOUT_MS,
+        timeoutMessage: `QEMU of "${name}" (pid ${pid}) is still running`,
+      },
       (ended) => {
         if (ended.ok) this.exitError();
       },

@@ -10,7 +10,7 @@ import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { HOST_RECORDS, versionOf } from '../host-records.ts';
 import { ifPresent, listRecordFiles, type RecordRead, readRecordFile } from '../record-file.ts';
-import { SELDOM } from '../vmm/parse-options.ts';
+import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';
 import { settingsSchema } from './settings-schema.ts';
@@ -122,14 +122,16 @@ export class RunRecords {
     return cause === 'own' || cause === 'stopped' ? cause : 'moving';
   }
 
-  notePauseCause(cause: PauseCause): void {
+  recordPauseCause(cause: PauseCause): void {
     // Replacing a file can take milliseconds, and the switchover mostly repeats the same cause.
     if (ifPresent(this.#read(PAUSE_CAUSE, String)) === cause) return;
     this.#files.write(this.#path(PAUSE_CAUSE), cause);
   }
 
   savedSettings(): SavedSettings | null {
-    const read = this.#read(SETTINGS, (text) => settingsSchema.parse(JSON.parse(text), SELDOM));
+    const read = this.#read(SETTINGS, (text) =>
+      settingsSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS),
+    );
     return read.type === 'unreadable' ? 'unknown' : ifPresent(read);
   }
 
@@ -196,7 +198,7 @@ export class QemuRecords {
     const found = this.find(reference.socketPath);
     if (found !== null) return found;
     const released = this.find(reference.socketPath, 'released');
-    if (released === null) throw unrecorded(reference, this.#directory);
+    if (released === null) throw missingRecordError(reference, this.#directory);
     // That agent did not live to finish the release.
     released.run.undoRelease();
     return released;
@@ -204,10 +206,10 @@ export class QemuRecords {
 }
 
 function parseRecord(text: string): QemuRecord {
-  return recordSchema.parse(JSON.parse(text), SELDOM);
+  return recordSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS);
 }
 
-function unrecorded({ name, pid }: GuestReference, directory: string): DwcpError {
+function missingRecordError({ name, pid }: GuestReference, directory: string): DwcpError {
   const what = `QEMU of "${name}" (pid ${pid}) is alive, but its guest.json below ${directory} is missing or unreadable`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'The VM keeps running, but dwcp cannot control it. Shut it down from inside, and then start it again.',

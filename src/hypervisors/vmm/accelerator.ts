@@ -1,12 +1,12 @@
 /** The accelerator under which a QEMU runs its guest. */
 import { DwcpError } from '../../util/errors.ts';
-import type { QmpAsker } from './qmp.ts';
+import type { QmpClient } from './qmp.ts';
 
 /**
  * Returns `kvm`, `tcg` or another of QEMU's names. A QEMU without `query-accelerators` tells only whether KVM is on, so
  * every other accelerator counts as `tcg` there.
  */
-export async function acceleratorOf(qmp: QmpAsker): Promise<string> {
+export async function acceleratorOf(qmp: QmpClient): Promise<string> {
   try {
     const { enabled } = await qmp.ask<{ readonly enabled: unknown }>('query-accelerators');
     if (typeof enabled === 'string') return enabled;

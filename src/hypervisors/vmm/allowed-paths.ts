@@ -5,7 +5,7 @@
 
 import { closeSync, lstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isBelow, pathRefusal, refusal } from '../../protocols/vmm/allow-list.ts';
+import { isInsideDirectories, pathRefusal, refusal } from '../../protocols/vmm/allow-list.ts';
 import { QCOW2_HEAD_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -23,29 +23,30 @@ export interface PathPolicy {
 }
 
 export function checkPath(path: string, { vm, key, directories, override }: PathPolicy): void {
-  if (!isBelow(path, directories)) throw pathRefusal(vm, path, key);
+  if (!isInsideDirectories(path, directories)) throw pathRefusal(vm, path, key);
   // Only this host's root writes to these, and their links lead anywhere.
-  if (isBelow(path, ['/dev', '/usr']) && !isBelow(path, ['/dev/shm'])) return;
-  const target = resolved(path);
-  if (!isBelow(target, directories.map(resolved)))
+  if (isInsideDirectories(path, ['/dev', '/usr']) && !isInsideDirectories(path, ['/dev/shm']))
+    return;
+  const target = resolveLinks(path);
+  if (!isInsideDirectories(target, directories.map(resolveLinks)))
     throw pathRefusal(vm, `${target}, by the link ${path}`, key);
-  const found = statSync(target, { throwIfNoEntry: false });
-  const isSpecial = found?.isBlockDevice() || found?.isCharacterDevice() || found?.isFIFO();
-  if (isSpecial && !isBelow(target, ['/dev']))
+  const stats = statSync(target, { throwIfNoEntry: false });
+  const isSpecial = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
+  if (isSpecial && !isInsideDirectories(target, ['/dev']))
     throw refusal(vm, `the special file ${path}`, override);
 }
 
 /** Checks the header of an image that is not raw, and with `follows` its backing files too. */
 export function checkImage(path: string, policy: PathPolicy, follows: boolean, depth = 0): void {
-  const links = readQcow2Links(headOf(path));
+  const links = readQcow2Links(readFileHead(path));
   if (links === null) return;
   const problem = depth > CHAIN_LENGTH_MAX ? 'an endless backing chain' : links.problem;
   if (problem !== null)
     throw refusal(policy.vm, `the image ${path} with ${problem}`, policy.override);
   if (!follows || links.backingFile === null) return;
   const { backingFile, isBackingRaw } = links;
-  const named = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
-  const backing = named.split('/').includes('..') ? resolved(named) : named;
+  const backingPath = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
+  const backing = backingPath.split('/').includes('..') ? resolveLinks(backingPath) : backingPath;
   checkPath(backing, policy);
   if (!isBackingRaw) checkImage(backing, policy, true, depth + 1);
 }
@@ -62,15 +63,15 @@ export function checkFiles(vm: string, checks: () => void): void {
 }
 
 /** Follows all links. The end of the path need not exist yet, but a dangling link throws. */
-function resolved(path: string): string {
+function resolveLinks(path: string): string {
   const exists = lstatSync(path, { throwIfNoEntry: false }) !== undefined;
-  return exists ? realpathSync.native(path) : join(resolved(dirname(path)), basename(path));
+  return exists ? realpathSync.native(path) : join(resolveLinks(dirname(path)), basename(path));
 }
 
 /** Empty for a disk that a migration has yet to create. */
-export function headOf(path: string): Uint8Array {
-  const found = statSync(path, { throwIfNoEntry: false });
-  if (!found?.isFile() && !found?.isBlockDevice()) return new Uint8Array();
+export function readFileHead(path: string): Uint8Array {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  if (!stats?.isFile() && !stats?.isBlockDevice()) return new Uint8Array();
   const head = Buffer.allocUnsafe(QCOW2_HEAD_BYTES);
   const fd = openSync(path, 'r');
   try {

@@ -19,14 +19,14 @@ export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
  * Creates a carrier that sends QEMU's migration stream as it is. `later` must run its argument
  * asynchronously.
  */
-export function passThrough(carried: CarrierOptions, later: (run: () => void) => void): Carrier {
+export function passThrough(carried: CarrierOptions, defer: (run: () => void) => void): Carrier {
   const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = carried;
   const onEvent = (event: ByteSendEvent): void => {
     if (event.type === 'failed') onFailure(event.error);
   };
   const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
   return {
-    ...unbuffered(later),
+    ...unbuffered(defer),
     counters: () => {
       const { wireBytes, ackedBytes } = sender.counters();
       return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
@@ -39,10 +39,10 @@ export function passThrough(carried: CarrierOptions, later: (run: () => void) =>
 /** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
 export function overConnection(
   connection: DedicatedConnection,
-  later: (run: () => void) => void,
+  defer: (run: () => void) => void,
 ): Carrier {
   return {
-    ...unbuffered(later),
+    ...unbuffered(defer),
     counters: () => {
       const { ackedBytes } = connection.counters();
       return { pages: null, wireBytes: ackedBytes, ackedBytes, waitingBytes: 0 };
@@ -58,7 +58,7 @@ export function overConnection(
  * is full, QEMU's writes block.
  */
 function unbuffered(
-  later: (run: () => void) => void,
+  defer: (run: () => void) => void,
 ): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
-  return { setReading: () => {}, whenCarried: later };
+  return { setReading: () => {}, whenDelivered: defer };
 }

@@ -91,9 +91,9 @@ export class Settings {
 
   /** Returns a copy with the changes applied. A null value removes its key. */
   with(changes: Readonly<Record<string, unknown>>): Settings {
-    const kept = this.#pairs.filter(([key]) => !(key in changes));
+    const unchangedPairs = this.#pairs.filter(([key]) => !(key in changes));
     const added = Object.entries(changes).filter(([, value]) => value !== null);
-    return new Settings([...kept, ...added], this.#isJson);
+    return new Settings([...unchangedPairs, ...added], this.#isJson);
   }
 
   without(isUnwanted: (key: string) => boolean): Settings {
@@ -115,7 +115,7 @@ export class Settings {
 
   /** Every string among the option's values, including those nested in JSON. */
   texts(): readonly string[] {
-    return this.#pairs.flatMap(([, value]) => textsIn(value));
+    return this.#pairs.flatMap(([, value]) => collectStrings(value));
   }
 
   toString(): string {
@@ -139,7 +139,9 @@ function flatPairs([key, value]: Pair): readonly Pair[] {
   return Object.entries(value).flatMap(([inner, each]) => flatPairs([`${key}.${inner}`, each]));
 }
 
-function textsIn(value: unknown): readonly string[] {
+function collectStrings(value: unknown): readonly string[] {
   if (typeof value === 'string') return [value];
-  return typeof value === 'object' && value !== null ? Object.values(value).flatMap(textsIn) : [];
+  return typeof value === 'object' && value !== null
+    ? Object.values(value).flatMap(collectStrings)
+    : [];
 }

@@ -4,7 +4,7 @@
  */
 import { z } from 'zod';
 import { describeImage } from '../../protocols/vmm/disks/image-names.ts';
-import { SELDOM } from './parse-options.ts';
+import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
 
 export interface VmDefinition {
   /** The machine type by its versioned name, such as `pc-q35-10.0`. */
@@ -49,15 +49,16 @@ export interface MediumDefinition {
 }
 
 /** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
-export function differenceBetween(wanted: VmDefinition, found: VmDefinition): string | null {
-  const [theirs, ours] = [factsOf(wanted), factsOf(found)];
-  for (const [name, value] of theirs) {
-    const here = ours.get(name);
-    if (here === undefined) return `${name} (${value}) is missing at the destination`;
-    if (here !== value) return `${name} is ${value} at the source and ${here} at the destination`;
+export function differenceBetween(expected: VmDefinition, actual: VmDefinition): string | null {
+  const [sourceFacts, localFacts] = [factsOf(expected), factsOf(actual)];
+  for (const [name, value] of sourceFacts) {
+    const localValue = localFacts.get(name);
+    if (localValue === undefined) return `${name} (${value}) is missing at the destination`;
+    if (localValue !== value)
+      return `${name} is ${value} at the source and ${localValue} at the destination`;
   }
-  for (const [name, value] of ours) {
-    if (!theirs.has(name))
+  for (const [name, value] of localFacts) {
+    if (!sourceFacts.has(name))
       return `${name} (${value}) exists at the destination but not at the source`;
   }
   return null;
@@ -122,7 +123,7 @@ const schema: z.ZodType<VmDefinition> = z.object({
 
 /** Validates a definition from a peer. Null when the value is malformed. */
 export function asDefinition(value: unknown): VmDefinition | null {
-  const checked = schema.safeParse(value, SELDOM);
+  const checked = schema.safeParse(value, JITLESS_PARSE_OPTIONS);
   return checked.success ? checked.data : null;
 }
 

@@ -6,22 +6,22 @@ import { readOrNull } from '../failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {
-  return certainTextOf(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
+  return textOrThrow(`/proc/${pid}/cmdline`).split('\0').slice(0, -1);
 }
 
 /**
  * The directory against which a process resolved relative paths. A daemonized QEMU has left that
  * directory, so `PWD` from its environment is used.
  */
-export function folderOf(pid: number): string {
-  const folder = linkOf(`/proc/${pid}/cwd`);
-  if (!commandLine(pid).some((arg) => /^--?daemonize$/.test(arg))) return folder;
-  return /(?:^|\0)PWD=([^\0]+)/.exec(certainTextOf(`/proc/${pid}/environ`))?.[1] ?? folder;
+export function workingDirectoryOf(pid: number): string {
+  const workingDirectory = linkOf(`/proc/${pid}/cwd`);
+  if (!commandLine(pid).some((arg) => /^--?daemonize$/.test(arg))) return workingDirectory;
+  return /(?:^|\0)PWD=([^\0]+)/.exec(textOrThrow(`/proc/${pid}/environ`))?.[1] ?? workingDirectory;
 }
 
 /** The processes that have exactly this argument on their command line. */
 export function processesWith(arg: string): readonly number[] {
-  return allPids().filter((pid) => certainTextOf(`/proc/${pid}/cmdline`).split('\0').includes(arg));
+  return allPids().filter((pid) => textOrThrow(`/proc/${pid}/cmdline`).split('\0').includes(arg));
 }
 
 /**
@@ -32,12 +32,13 @@ export function processesWith(arg: string): readonly number[] {
 export function socketOwner(path: string): number | null {
   const file = realPath(path);
   const names = [basename(path), basename(file)];
-  const named = listeningSockets().filter(({ name }) => names.includes(basename(name)));
-  if (named.length === 0) return null;
+  const matchingSockets = listeningSockets().filter(({ name }) => names.includes(basename(name)));
+  if (matchingSockets.length === 0) return null;
   for (const pid of allPids()) {
     const links = descriptorLinks(pid);
-    const own = named.filter(({ link }) => links.includes(link));
-    if (own.some(({ name }) => realPath(resolve(folderOf(pid), name)) === file)) return pid;
+    const own = matchingSockets.filter(({ link }) => links.includes(link));
+    if (own.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file))
+      return pid;
   }
   return null;
 }
@@ -52,8 +53,10 @@ export function isListening(path: string): boolean {
 
 /** The link targets of a process's descriptors. Empty when the process is gone. */
 export function descriptorLinks(pid: number): readonly string[] {
-  const folder = `/proc/${pid}/fd`;
-  return (readOrNull(() => readdirSync(folder)) ?? []).map((fd) => linkOf(`${folder}/${fd}`));
+  const workingDirectory = `/proc/${pid}/fd`;
+  return (readOrNull(() => readdirSync(workingDirectory)) ?? []).map((fd) =>
+    linkOf(`${workingDirectory}/${fd}`),
+  );
 }
 
 interface ListeningSocket {
@@ -94,7 +97,7 @@ export function textOf(path: string): string {
 }
 
 /** Like {@link textOf}, for a caller that takes an empty string to mean that nothing is there. */
-export function certainTextOf(path: string): string {
+export function textOrThrow(path: string): string {
   return readOrNull(() => readFileSync(path, 'utf8')) ?? '';
 }
 

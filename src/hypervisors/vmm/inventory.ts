@@ -6,7 +6,7 @@ import {
   type VmDefinition,
   withoutSizeLimit,
 } from './definition.ts';
-import type { QmpAsker } from './qmp.ts';
+import type { QmpClient } from './qmp.ts';
 
 interface BlockImage {
   readonly filename: string;
@@ -40,12 +40,15 @@ const PERIPHERALS = ['/machine/peripheral', '/machine/peripheral-anon'];
  * Reads the VM's definition. Relative paths resolve against QEMU's working directory, which the
  * caller passes.
  */
-export async function readDefinition(qmp: QmpAsker, folder: string): Promise<VmDefinition> {
+export async function readDefinition(
+  qmp: QmpClient,
+  workingDirectory: string,
+): Promise<VmDefinition> {
   const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),
     qmp.ask<{ readonly 'base-memory': number }>('query-memory-size-summary'),
     qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast'),
-    readDrives(qmp, folder),
+    readDrives(qmp, workingDirectory),
     readDevices(qmp),
   ]);
   const first = cpus[0]?.['qom-path'] ?? '';
@@ -59,24 +62,24 @@ export async function readDefinition(qmp: QmpAsker, folder: string): Promise<VmD
   };
 }
 
-export async function readDevices(qmp: QmpAsker): Promise<readonly DeviceDefinition[]> {
+export async function readDevices(qmp: QmpClient): Promise<readonly DeviceDefinition[]> {
   return (await Promise.all(PERIPHERALS.map((path) => childrenOf(qmp, path)))).flat();
 }
 
 export async function readDrives(
-  qmp: QmpAsker,
-  folder: string,
+  qmp: QmpClient,
+  workingDirectory: string,
 ): Promise<readonly DriveDefinition[]> {
-  return drivesIn(await qmp.ask('query-block'), folder);
+  return parseDrives(await qmp.ask('query-block'), workingDirectory);
 }
 
 /** Parses QEMU's reply to `query-block` into drives. Throws if the reply is malformed. */
-export function drivesIn(answer: unknown, folder: string): readonly DriveDefinition[] {
-  return (answer as readonly BlockInfo[]).map((block) => driveOf(block, folder));
+export function parseDrives(answer: unknown, workingDirectory: string): readonly DriveDefinition[] {
+  return (answer as readonly BlockInfo[]).map((block) => driveOf(block, workingDirectory));
 }
 
 export async function childrenOf(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   path: string,
 ): Promise<readonly DeviceDefinition[]> {
   const properties = await qmp.ask<readonly QomProperty[]>('qom-list', { path });
@@ -86,7 +89,7 @@ export async function childrenOf(
   });
 }
 
-function driveOf(block: BlockInfo, folder: string): DriveDefinition {
+function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
   const { removable, inserted } = block;
   const device = pathOf(block.qdev ?? null);
   const shared = { name: block.device || (device ?? ''), device, isRemovable: removable };
@@ -95,11 +98,11 @@ function driveOf(block: BlockInfo, folder: string): DriveDefinition {
   return {
     ...shared,
     medium: {
-      file: placed(withoutSizeLimit(file), folder),
+      file: resolveImagePath(withoutSizeLimit(file), workingDirectory),
       format: drv,
       isReadOnly: ro,
       sizeBytes: image['virtual-size'],
-      backingFiles: behind(image).map((name) => placed(name, folder)),
+      backingFiles: backingChainOf(image).map((name) => resolveImagePath(name, workingDirectory)),
       nodeName: inserted['node-name'] ?? '',
       isDirect: inserted.cache?.direct ?? false,
     },
@@ -111,11 +114,11 @@ function pathOf(device: string | null): string | null {
   return device === null || device.startsWith('/') ? device : `/machine/peripheral/${device}`;
 }
 
-function behind({ 'backing-image': next }: BlockImage): readonly string[] {
-  return next === undefined ? [] : [next.filename, ...behind(next)];
+function backingChainOf({ 'backing-image': next }: BlockImage): readonly string[] {
+  return next === undefined ? [] : [next.filename, ...backingChainOf(next)];
 }
 
 /** Resolves `file` against `folder`. An address such as `nbd://...` stays unchanged. */
-export function placed(file: string, folder: string): string {
-  return /^[^/]*:/.test(file) ? file : resolve(folder, file);
+export function resolveImagePath(file: string, workingDirectory: string): string {
+  return /^[^/]*:/.test(file) ? file : resolve(workingDirectory, file);
 }

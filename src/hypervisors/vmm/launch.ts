@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type OnProgress, PROGRESS_MS_MAX } from '../../ports/vmm/progress.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
 import { leaveOurGroup } from '../control-group.ts';
 import {
@@ -15,8 +15,8 @@ import {
   kill,
   type ProcessIdentity,
   pollUntil,
-} from '../process-fence.ts';
-import { type Overdue, watchProgress } from '../process-progress.ts';
+} from '../process-control.ts';
+import { type OverdueReason, watchProgress } from '../process-progress.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
 import { RUN_DIRECTORY } from './run-directory.ts';
@@ -32,13 +32,13 @@ export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: []
 /** How long a starting QEMU may go without progress. */
 const START_STALL_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
-const END_WITHIN_MS = 2_000;
+const EXIT_TIMEOUT_MS = 2_000;
 const LOG_BYTES_SHOWN = 800;
 /**
  * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
  * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
  */
-const GATE = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
+const EXEC_GATE_COMMAND = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 /** The exit statuses of a shell whose program is not executable, or missing. */
 const CANNOT_RUN = [126, 127];
 
@@ -52,7 +52,7 @@ export async function launchQemu(
   qemu: QemuBinary,
   args: readonly string[],
   runDirectory: string,
-  folder: string = '',
+  workingDirectory: string = '',
   inherited: readonly number[] = [],
   onProgress?: OnProgress,
 ): Promise<RunningQemu> {
@@ -68,7 +68,7 @@ export async function launchQemu(
   });
   const qmp = ['-qmp', qmpArgument(runDirectory), ...ready.args];
   const command = [qemu.binary, ...qemu.args, ...placed, ...qmp];
-  const start = { command, env: qemu.env, runDirectory, folder, inherited, onProgress };
+  const start = { command, env: qemu.env, runDirectory, workingDirectory, inherited, onProgress };
   return { process: await spawnUntil(ready.answered, start).finally(ready.close), qmpPath };
 }
 
@@ -76,7 +76,7 @@ interface Start {
   readonly command: readonly string[];
   readonly env: QemuBinary['env'];
   readonly runDirectory: string;
-  readonly folder: string;
+  readonly workingDirectory: string;
   readonly inherited: readonly number[];
   readonly onProgress: OnProgress | undefined;
 }
@@ -86,13 +86,13 @@ interface Start {
  * process is killed.
  */
 async function spawnUntil(isReady: Promise<void>, start: Start): Promise<ProcessIdentity> {
-  const { command, env, runDirectory, folder, inherited } = start;
+  const { command, env, runDirectory, workingDirectory, inherited } = start;
   const log = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const isGated = command.some((arg) => arg.includes('prealloc'));
-  const [program = '', ...args] = isGated ? [...GATE, ...command] : command;
+  const [program = '', ...args] = isGated ? [...EXEC_GATE_COMMAND, ...command] : command;
   const child = spawn(program, args, {
     detached: true,
-    ...(existsSync(folder) ? { cwd: folder } : {}),
+    ...(existsSync(workingDirectory) ? { cwd: workingDirectory } : {}),
     stdio: [isGated ? 'pipe' : 'ignore', log, log, ...inherited],
     env: { ...process.env, ...env },
   });
@@ -102,16 +102,24 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
   const isExited = (): boolean => child.exitCode !== null || child.signalCode !== null;
   let endWatch = (): void => {};
   const failure = new Promise<DwcpError>((resolve) => {
-    const missing = (cause: Error): void => resolve(notFound(command[0] ?? '', cause));
+    const missing = (cause: Error): void => resolve(qemuMissingError(command[0] ?? '', cause));
     endWatch = watchProgress({
       pid: () => child.pid ?? null,
       onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
-      limit: { stallMs: START_STALL_MS, onOverdue: (why) => resolve(overdue(why, runDirectory)) },
+      limit: {
+        stallMs: START_STALL_MS,
+        onOverdue: (why) => resolve(startTimeoutError(why, runDirectory)),
+      },
     });
     child.on('error', missing);
     child.on('exit', (status, signal) => {
       if (isGated && CANNOT_RUN.includes(status ?? 0)) missing(new Error(stderrTail(runDirectory)));
-      else resolve(signal === 'SIGKILL' ? killed(runDirectory) : notStarted(runDirectory));
+      else
+        resolve(
+          signal === 'SIGKILL'
+            ? killedDuringStartError(runDirectory)
+            : startFailedError(runDirectory),
+        );
     });
   });
   const { pid } = child;
@@ -121,27 +129,27 @@ async function spawnUntil(isReady: Promise<void>, start: Start): Promise<Process
   const error = await Promise.race([isReady, failure]);
   endWatch();
   try {
-    const found = error ? null : identifyProcess(pid ?? 0);
-    if (found === null) throw error ?? notStarted(runDirectory);
-    return found;
+    const processIdentity = error ? null : identifyProcess(pid ?? 0);
+    if (processIdentity === null) throw error ?? startFailedError(runDirectory);
+    return processIdentity;
   } catch (cause) {
     // An exiting process has no command line, so nobody could find it later and wait for it.
-    const left = isExited() ? null : attempt(() => identifyProcess(pid ?? 0));
+    const survivingProcess = isExited() ? null : attempt(() => identifyProcess(pid ?? 0));
     abandon();
-    const identity = left?.ok ? left.value : null;
+    const identity = survivingProcess?.ok ? survivingProcess.value : null;
     if (identity !== null) await new Promise((ended) => kill(identity, ended, start.onProgress));
     throw cause;
   }
 }
 
-function notStarted(runDirectory: string): DwcpError {
+function startFailedError(runDirectory: string): DwcpError {
   const why = stderrTail(runDirectory) || 'it exited, and its log is empty';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start: ${why}`, {
     hint: 'This host may lack a device, a file or a permission that the VM needs.',
   });
 }
 
-function overdue(why: Overdue, runDirectory: string): DwcpError {
+function startTimeoutError(why: OverdueReason, runDirectory: string): DwcpError {
   const [what, hint] =
     why === 'stalled'
       ? [
@@ -152,38 +160,38 @@ function overdue(why: Overdue, runDirectory: string): DwcpError {
           `it was still busy after ${PROGRESS_MS_MAX / 60_000} minutes, which is the limit`,
           'If it preallocates its RAM, give the memory backend more prealloc-threads, or huge pages.',
         ];
-  const message = `QEMU did not start, and was killed because ${what}${asSaid(runDirectory)}`;
+  const message = `QEMU did not start, and was killed because ${what}${stderrSuffix(runDirectory)}`;
   return new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });
 }
 
-function killed(runDirectory: string): DwcpError {
-  const what = `QEMU did not start, because it was killed${asSaid(runDirectory)}`;
+function killedDuringStartError(runDirectory: string): DwcpError {
+  const what = `QEMU did not start, because it was killed${stderrSuffix(runDirectory)}`;
   return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: 'Check the kernel log for an out-of-memory kill.',
   });
 }
 
 /** The error for a QEMU that exited before we could connect. Null if it is still alive. */
-export async function endedBy(
+export async function earlyExitError(
   process: ProcessIdentity,
   runDirectory: string,
 ): Promise<DwcpError | null> {
   const condition = { holds: () => !isAlive(process), isPossible: () => true };
-  const limits = { timeoutMs: END_WITHIN_MS, complaint: 'it lives' };
-  const hasEnded = await promised<void>((done) => pollUntil(condition, limits, done)).then(
+  const limits = { timeoutMs: EXIT_TIMEOUT_MS, timeoutMessage: 'it lives' };
+  const hasEnded = await toPromise<void>((done) => pollUntil(condition, limits, done)).then(
     () => true,
     () => false,
   );
   if (!hasEnded) return null;
-  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start${asSaid(runDirectory)}`, {
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU did not start${stderrSuffix(runDirectory)}`, {
     hint: 'This host may lack a device, a file or a permission that the VM needs.',
   });
 }
 
 /** The tail of QEMU's log as a suffix for an error message. Empty when the log is empty. */
-export function asSaid(runDirectory: string): string {
-  const said = stderrTail(runDirectory);
-  return said === '' ? '' : `: ${said}`;
+export function stderrSuffix(runDirectory: string): string {
+  const output = stderrTail(runDirectory);
+  return output === '' ? '' : `: ${output}`;
 }
 
 /**
@@ -204,10 +212,10 @@ export function stderrTail(runDirectory: string): string {
 }
 
 export function openQmp(options: QmpOptions): Promise<Qmp> {
-  return promised((done) => Qmp.open(options, done));
+  return toPromise((done) => Qmp.open(options, done));
 }
 
-function notFound(binary: string, cause: NodeJS.ErrnoException): DwcpError {
+function qemuMissingError(binary: string, cause: NodeJS.ErrnoException): DwcpError {
   return new DwcpError('ERR_DWCP_QEMU_MISSING', `cannot run ${binary}: ${cause.message}`, {
     hint: 'Install qemu-system-x86 (on Debian 12 from bookworm-backports), or name it as qemu.binary in the configuration; "dwcp doctor" shows how to fetch one.',
     cause,

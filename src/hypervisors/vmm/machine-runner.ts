@@ -10,7 +10,7 @@ import type { Completion } from '../../util/errors.ts';
 
 type Process = Pick<QemuProcess, 'execute' | 'freeze' | 'thaw' | 'kill' | 'onEvent' | 'onExit'>;
 
-export interface RunnerParts<Tag, Input, Effect> {
+export interface RunnerDependencies<Tag, Input, Effect> {
   readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
   /** Null if QEMU is still starting. `listen` then names it. */
   readonly process: Process | null;
@@ -26,27 +26,27 @@ const PROCESS_EFFECTS: ReadonlySet<string> = new Set<ProcessEffect<string>['type
 ]);
 
 export class MachineRunner<Tag, Input, Effect extends { readonly type: string }> {
-  readonly #parts: RunnerParts<Tag, Input, Effect>;
+  readonly #dependencies: RunnerDependencies<Tag, Input, Effect>;
   readonly #inputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();
-  #current: Process | null;
+  #currentProcess: Process | null;
   #unsubscribers: readonly (() => void)[] = [];
   #isStepping = false;
 
-  constructor(parts: RunnerParts<Tag, Input, Effect>) {
-    this.#parts = parts;
-    this.#current = parts.process;
+  constructor(dependencies: RunnerDependencies<Tag, Input, Effect>) {
+    this.#dependencies = dependencies;
+    this.#currentProcess = dependencies.process;
   }
 
   get #process(): Process {
-    assert(this.#current !== null, 'QEMU has started');
-    return this.#current;
+    assert(this.#currentProcess !== null, 'QEMU has started');
+    return this.#currentProcess;
   }
 
   /** Directs effects to `process`, and passes its events and its exit to the machine. */
   listen(process: Process = this.#process): void {
     this.stopListening();
-    this.#current = process;
+    this.#currentProcess = process;
     this.#unsubscribers = [
       process.onEvent((event) => this.send({ type: 'event', event })),
       process.onExit((error) => this.send({ type: 'exited', error })),
@@ -72,9 +72,9 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
     this.#isStepping = true;
     try {
       for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift()) {
-        for (const effect of this.#parts.machine.step(next)) {
+        for (const effect of this.#dependencies.machine.step(next)) {
           if (isProcessEffect<Tag>(effect)) this.#perform(effect);
-          else this.#parts.perform(effect);
+          else this.#dependencies.perform(effect);
         }
       }
     } finally {
@@ -85,7 +85,7 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   #perform(effect: ProcessEffect<Tag>): void {
     switch (effect.type) {
       case 'execute': {
-        const monitor = this.#parts.monitor ?? this.#process;
+        const monitor = this.#dependencies.monitor ?? this.#process;
         return monitor.execute(effect.command, effect.args, this.#answer(effect.tag));
       }
       case 'freeze':
@@ -106,7 +106,7 @@ export class MachineRunner<Tag, Input, Effect extends { readonly type: string }>
   }
 
   #setTimer(tag: Tag, afterMs: number): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#dependencies;
     this.#cancelTimer(tag);
     const timer = clock.setTimer(clock.nowUs() + Math.round(afterMs * 1000), () => {
       this.#timers.delete(tag);

@@ -58,9 +58,9 @@ type Mapping = Omit<MappedFile, 'path'>;
 
 /** `root` is the directory that contains `/proc`. */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
-  const folder = join(root, 'proc', String(pid));
-  const open = readdirSync(join(folder, 'fd')).map((fd) => join(folder, 'fd', fd));
-  return mappings(join(folder, 'maps')).flatMap((mapping) => {
+  const directory = join(root, 'proc', String(pid));
+  const open = readdirSync(join(directory, 'fd')).map((fd) => join(directory, 'fd', fd));
+  return mappings(join(directory, 'maps')).flatMap((mapping) => {
     const path = open.find((each) => statOf(each, mapping) !== null);
     return path === undefined ? [] : [{ ...mapping, path }];
   });
@@ -76,12 +76,13 @@ function mappings(path: string): readonly Mapping[] {
     const address = BigInt(`0x${from}`);
     const sizeBytes = Number(BigInt(`0x${to}`) - address);
     const last = found.at(-1);
-    const goesOn =
+    const continuesLastMapping =
       last?.inode === Number(inode) &&
       last.device === device &&
       last.address + BigInt(last.sizeBytes) === address &&
       last.sizeBytes === Number.parseInt(offset, 16);
-    if (goesOn) found[found.length - 1] = { ...last, sizeBytes: last.sizeBytes + sizeBytes };
+    if (continuesLastMapping)
+      found[found.length - 1] = { ...last, sizeBytes: last.sizeBytes + sizeBytes };
     else if (Number.parseInt(offset, 16) === 0) {
       found.push({ address, sizeBytes, device, inode: Number(inode) });
     }

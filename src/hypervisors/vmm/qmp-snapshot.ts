@@ -1,11 +1,11 @@
-import type { QmpAsker } from './qmp.ts';
+import type { QmpClient } from './qmp.ts';
 
 /**
  * Sends each distinct query once, and repeats its answer. The parts of one inspection ask many of
  * the same questions, and so get one consistent picture sooner. Not for commands that change
  * anything, nor for a check that looks for changes.
  */
-export function snapshotOf(qmp: QmpAsker): QmpAsker {
+export function snapshotOf(qmp: QmpClient): QmpClient {
   const answers = new Map<string, Promise<unknown>>();
   return {
     ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {

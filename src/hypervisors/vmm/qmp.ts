@@ -8,7 +8,7 @@ import { sockets } from '../../native.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { promised } from '../../util/promised.ts';
+import { toPromise } from '../../util/promised.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
 
 export interface QmpListener {
@@ -21,24 +21,24 @@ export interface QmpOptions extends QmpListener {
   readonly path: string;
 }
 
-export type QmpAsker = Pick<Qmp, 'ask'>;
+export type QmpClient = Pick<Qmp, 'ask'>;
 
 /** Far above the largest reply: even `query-qmp-schema` is only about 250 KiB. */
 const MAX_LINE_BYTES = 4 * 1024 * 1024;
 const MAX_PENDING = 64;
 /** The share of `ask` in the pending commands. The rest is kept for those that pause or resume a VM. */
-const ASKED_AT_ONCE = 32;
+const CONCURRENT_QUERIES_MAX = 32;
 const MAX_QUEUED = 4_096;
 const TIMEOUT_MS = 10_000;
 const SPACE = 0x20;
 
-interface Pending {
+interface PendingCommand {
   readonly command: string;
   readonly done: Completion<unknown>;
   readonly timer: NodeJS.Timeout;
 }
 
-interface Queued extends Omit<Pending, 'timer'> {
+interface QueuedCommand extends Omit<PendingCommand, 'timer'> {
   readonly options: Readonly<Record<string, unknown>>;
 }
 
@@ -46,8 +46,8 @@ export class Qmp {
   private readonly socket: Socket;
   private readonly path: string;
   private listener: QmpListener;
-  private readonly pending = new Map<number, Pending>();
-  private readonly queued: Queued[] = [];
+  private readonly pending = new Map<number, PendingCommand>();
+  private readonly queued: QueuedCommand[] = [];
   private asked = 0;
   private nextId = 1;
   private text = '';
@@ -65,14 +65,14 @@ export class Qmp {
     this.listener = options;
     this.opening = done;
     this.openTimer = setTimeout(
-      () => this.fail(timedOut('the greeting', options.path)),
+      () => this.fail(timeoutError('the greeting', options.path)),
       TIMEOUT_MS,
     );
     this.socket = connect(options.path);
     this.socket.setEncoding('utf8');
     this.socket.on('data', (text: string) => this.receive(text));
-    this.socket.on('error', (cause) => this.fail(lost(options.path, cause)));
-    this.socket.on('close', () => this.fail(lost(options.path, undefined)));
+    this.socket.on('error', (cause) => this.fail(connectionLostError(options.path, cause)));
+    this.socket.on('close', () => this.fail(connectionLostError(options.path, undefined)));
   }
 
   /**
@@ -89,7 +89,8 @@ export class Qmp {
     done: Completion<unknown>,
   ): void {
     const refused =
-      this.closedBy ?? (this.pending.size >= MAX_PENDING ? tooMany(MAX_PENDING) : null);
+      this.closedBy ??
+      (this.pending.size >= MAX_PENDING ? tooManyCommandsError(MAX_PENDING) : null);
     if (refused !== null) {
       setImmediate(done, failed(refused));
       return;
@@ -98,12 +99,12 @@ export class Qmp {
     this.nextId += 1;
     const timer = setTimeout(() => {
       this.pending.delete(id);
-      done(failed(timedOut(command, this.path)));
+      done(failed(timeoutError(command, this.path)));
     }, TIMEOUT_MS);
     this.pending.set(id, { command, done, timer });
     // QEMU reads a command with one poll and one read for each byte, so every byte counts.
-    const given = Object.keys(options).length > 0 && { arguments: options };
-    this.socket.write(`${JSON.stringify({ execute: command, ...given, id })}\n`);
+    const argumentsField = Object.keys(options).length > 0 && { arguments: options };
+    this.socket.write(`${JSON.stringify({ execute: command, ...argumentsField, id })}\n`);
   }
 
   /**
@@ -111,8 +112,8 @@ export class Qmp {
    * at once, so their commands wait in a queue instead of being refused.
    */
   ask<T>(command: string, options: Readonly<Record<string, unknown>> = {}): Promise<T> {
-    if (this.queued.length >= MAX_QUEUED) return Promise.reject(tooMany(MAX_QUEUED));
-    return promised<unknown>((done) => {
+    if (this.queued.length >= MAX_QUEUED) return Promise.reject(tooManyCommandsError(MAX_QUEUED));
+    return toPromise<unknown>((done) => {
       this.queued.push({ command, options, done });
       this.sendQueued();
     }) as Promise<T>;
@@ -127,8 +128,8 @@ export class Qmp {
     const isSent =
       socket.writableLength === 0 &&
       sockets.sendDescriptor(descriptorOf(socket), SPACE, connection.fd());
-    if (!isSent) return Promise.reject(notGiven(this.path));
-    return promised((done) => this.execute('getfd', { fdname }, done));
+    if (!isSent) return Promise.reject(socketPassingError(this.path));
+    return toPromise((done) => this.execute('getfd', { fdname }, done));
   }
 
   /** Closes the connection without calling `onClose`. QEMU keeps running. Idempotent. */
@@ -145,7 +146,7 @@ export class Qmp {
   }
 
   private sendQueued(): void {
-    const next = this.asked < ASKED_AT_ONCE ? this.queued.shift() : undefined;
+    const next = this.asked < CONCURRENT_QUERIES_MAX ? this.queued.shift() : undefined;
     if (next === undefined) return;
     this.asked += 1;
     this.execute(next.command, next.options, (outcome) => {
@@ -154,7 +155,7 @@ export class Qmp {
       if (outcome.ok || outcome.error.code !== 'ERR_DWCP_TIMEOUT') return this.sendQueued();
       // QEMU answers in order, so each of these would only wait for a timeout of its own.
       for (const { command, done } of this.queued.splice(0))
-        done(failed(timedOut(command, this.path)));
+        done(failed(timeoutError(command, this.path)));
     });
   }
 
@@ -165,12 +166,12 @@ export class Qmp {
       this.text = this.text.slice(end + 1);
       if (line !== '' && this.closedBy === null) this.readLine(line);
     }
-    if (this.text.length > MAX_LINE_BYTES) this.fail(malformed('a line is too long'));
+    if (this.text.length > MAX_LINE_BYTES) this.fail(malformedReplyError('a line is too long'));
   }
 
   private readLine(line: string): void {
     const message = parseObject(line);
-    if (message === null) this.fail(malformed(`not a JSON object: ${line.slice(0, 80)}`));
+    if (message === null) this.fail(malformedReplyError(`not a JSON object: ${line.slice(0, 80)}`));
     else if ('QMP' in message) this.greet();
     else if (typeof message['event'] === 'string') {
       const data = message['data'];
@@ -186,7 +187,7 @@ export class Qmp {
     this.pending.delete(id);
     clearTimeout(pending.timer);
     if ('return' in message) pending.done(succeeded(message['return']));
-    else pending.done(failed(refusal(pending.command, message['error'])));
+    else pending.done(failed(commandFailedError(pending.command, message['error'])));
   }
 
   private greet(): void {
@@ -234,14 +235,14 @@ function parseObject(line: string): Readonly<Record<string, unknown>> | null {
   }
 }
 
-function refusal(command: string, error: unknown): DwcpError {
+function commandFailedError(command: string, error: unknown): DwcpError {
   const why = isObject(error) ? `${error['class']}: ${error['desc']}` : 'no reason given';
   return new DwcpError('ERR_DWCP_QMP', `QEMU refused ${command}: ${why}`, {
     hint: 'Fix the cause that QEMU names, then try again.',
   });
 }
 
-function timedOut(what: string, path: string): DwcpError {
+function timeoutError(what: string, path: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
     `QEMU gave no answer to ${what} on its QMP socket ${path} in ${TIMEOUT_MS} ms`,
@@ -251,14 +252,14 @@ function timedOut(what: string, path: string): DwcpError {
   );
 }
 
-function lost(path: string, cause: unknown): DwcpError {
+function connectionLostError(path: string, cause: unknown): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the QMP connection ${path} was lost`, {
     ...(cause === undefined ? {} : { cause }),
     hint: 'Check that the QEMU process is still running and that this is its -qmp socket.',
   });
 }
 
-function malformed(what: string): DwcpError {
+function malformedReplyError(what: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PROTOCOL',
     `unexpected data on QEMU's monitor socket, which must speak QMP: ${what}`,
@@ -268,13 +269,13 @@ function malformed(what: string): DwcpError {
   );
 }
 
-function notGiven(path: string): DwcpError {
+function socketPassingError(path: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot pass a socket to QEMU through ${path}`, {
     hint: 'Check that the QEMU process is still running.',
   });
 }
 
-function tooMany(count: number): DwcpError {
+function tooManyCommandsError(count: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `cannot send another command to QEMU: ${count} QMP commands are already waiting for its answer`,

@@ -38,10 +38,10 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
       .filter((each) => ids.includes(each.get('id') ?? ''))
       .flatMap((each) => partOf(each, pid) ?? []);
   };
-  const said = partsOf(machine);
+  const parsed = partsOf(machine);
   const path = options.findLast(({ name }) => name === 'mem-path')?.value ?? null;
   const rest = { sizeBytes: machineBytes(options), hugePageBytes: hugePagesAt(path, pid) };
-  return [...(said.length === 0 ? [rest] : said), ...partsOf(modules)];
+  return [...(parsed.length === 0 ? [rest] : parsed), ...partsOf(modules)];
 }
 
 /**
@@ -50,7 +50,7 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
  */
 export function withExplicitHugePages(args: readonly string[], pid: number): readonly string[] {
   if (!args.some((arg) => arg.includes(DESCRIPTORS))) return args;
-  const said = readCommandLine(args).map((option) => {
+  const parsed = readCommandLine(args).map((option) => {
     if (!isBackend(option)) return option;
     const settings = Settings.read(option.value ?? '', 'qom-type');
     const path = settings.get('mem-path');
@@ -64,7 +64,7 @@ export function withExplicitHugePages(args: readonly string[], pid: number): rea
     });
     return { ...option, value: String(memfd) };
   });
-  return writeCommandLine(said);
+  return writeCommandLine(parsed);
 }
 
 /** The size given by `-m`. */
@@ -78,8 +78,8 @@ export function memdevs(options: readonly CommandOption[]): {
   readonly machine: readonly string[];
   readonly modules: readonly string[];
 } {
-  const idsOf = (wanted: (option: CommandOption) => string | null): readonly string[] =>
-    options.flatMap((option) => wanted(option) ?? []);
+  const idsOf = (idOfOption: (option: CommandOption) => string | null): readonly string[] =>
+    options.flatMap((option) => idOfOption(option) ?? []);
   const machine = idsOf(({ name, value }) => {
     const settings = Settings.read(value ?? '', 'type');
     if (name === 'machine' || name === 'M') return settings.get('memory-backend');
@@ -106,8 +106,8 @@ export function partOf(settings: Settings, pid: number | null = null): RamPart |
 /** The huge page size, in bytes, of this host's file system at `path`. 0 outside hugetlbfs. */
 function hugePagesAt(path: string | null, pid: number | null): number {
   if (path === null || (pid === null && path.startsWith(DESCRIPTORS))) return 0;
-  const own = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
-  for (const place of [own, dirname(own)]) {
+  const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
+  for (const place of [processPath, dirname(processPath)]) {
     try {
       const { type, bsize } = statfsSync(place);
       return type === HUGETLBFS ? bsize : 0;

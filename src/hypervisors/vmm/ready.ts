@@ -8,7 +8,7 @@ import { readdirSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ProcessIdentity } from '../process-fence.ts';
+import type { ProcessIdentity } from '../process-control.ts';
 import { textOf } from './find-process.ts';
 
 export interface ReadyMonitor {
@@ -55,7 +55,7 @@ export async function listenForReady(qmpPath: string): Promise<ReadyMonitor> {
 const TICKS_PER_SECOND = 100;
 /** A process this old is assumed to have finished starting, whatever its threads do. */
 const STARTED_AFTER_S = 5;
-const LOOK_MS = 10;
+const POLL_INTERVAL_MS = 10;
 
 /**
  * Waits for a QEMU that another program has just started. Resolves when its main thread is waiting
@@ -64,7 +64,7 @@ const LOOK_MS = 10;
 export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promise<void> {
   const ageS = uptime() - startTicks / TICKS_PER_SECOND;
   const untilMs = performance.now() + 1000 * Math.min(STARTED_AFTER_S, STARTED_AFTER_S - ageS);
-  while (performance.now() < untilMs && isStarting(pid)) await delay(LOOK_MS);
+  while (performance.now() < untilMs && isStarting(pid)) await delay(POLL_INTERVAL_MS);
 }
 
 function isStarting(pid: number): boolean {

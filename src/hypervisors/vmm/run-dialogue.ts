@@ -29,11 +29,11 @@ export function runDialogue<T>(qemu: Monitor, dialogue: Dialogue<T>, done: Compl
 }
 
 /** Wraps `runDialogue` so that a `Steps` generator can `yield*` it. */
-export function talk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
+export function dialogueSteps<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
   return call((done) => runDialogue(qemu, dialogue, done));
 }
 
-/** Like `talk`, but begins at once, so that other calls can run before the result is awaited. */
-export function beginTalk<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
+/** Like `dialogueSteps`, but begins at once, so that other calls can run before the result is awaited. */
+export function startDialogueSteps<T>(qemu: Monitor, dialogue: Dialogue<T>): Steps<T> {
   return begin((done) => runDialogue(qemu, dialogue, done));
 }

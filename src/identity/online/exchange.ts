@@ -67,12 +67,12 @@ export interface Reply extends Answer {
 export async function ask(
   callee: Callee,
   request: Request,
-  own: Pick<ConnectionOptions, 'cert' | 'key'> = {},
+  clientCredentials: Pick<ConnectionOptions, 'cert' | 'key'> = {},
 ): Promise<Reply> {
   const where = `${callee.host} at ${formatAddress(callee.address)}`;
   const socket = connect({
     ...callee.address,
-    ...own,
+    ...clientCredentials,
     minVersion: 'TLSv1.3',
     ALPNProtocols: [AUTHORITY_PROTOCOL],
     // A joining host knows only the hash of the CA's certificate, so `verify` checks the chain.

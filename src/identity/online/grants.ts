@@ -65,7 +65,7 @@ export function invite(directory: string, host: string, untilMs: number): Promis
   return withAuthorityLock(directory, async () => {
     if (readGrant(directory, host) === null && validSerials(directory, host).length > 0) {
       const what = `the name "${host}" is taken by a certificate from "dwcp keys issue"`;
-      throw refused(what, `Choose another name, or first run: dwcp keys revoke ${host}`);
+      throw identityError(what, `Choose another name, or first run: dwcp keys revoke ${host}`);
     }
     const secret = randomBytes(SECRET_BYTES).toString('hex');
     writeGrant(directory, host, { token: { secretSha256: sha256(secret), untilMs } });
@@ -86,12 +86,12 @@ export async function redeem(
   return withAuthorityLock(directory, async () => {
     const grant = checkToken(directory, request);
     if (grant.certificatePem !== undefined) return grant.certificatePem;
-    if (isTaken) throw nameTaken(host);
+    if (isTaken) throw nameTakenError(host);
     const pem = await certify(loadAuthority(directory), host, Buffer.from(publicKey, 'base64'));
     // An earlier host of this name must not be able to pose as the new one.
-    const earlier = validSerials(directory, host);
-    if (earlier.length > 0) await signList(directory, earlier);
-    return keep(directory, grant, pem);
+    const earlierSerials = validSerials(directory, host);
+    if (earlierSerials.length > 0) await signList(directory, earlierSerials);
+    return recordGrant(directory, grant, pem);
   });
 }
 
@@ -103,20 +103,24 @@ export async function renew(
 ): Promise<string> {
   const host = nodeIdOf(current);
   if (!(await isMember(host))) {
-    throw refused(
+    throw identityError(
       `"${host}" is not in the cluster, so its certificate is not renewed`,
-      again(host),
+      newTokenHint(host),
     );
   }
   return withAuthorityLock(directory, async () => {
-    if (revokedIn(directory).has(serialOf(current.serialNumber))) throw revoked(host);
+    if (readRevokedSerials(directory).has(serialOf(current.serialNumber))) throw revoked(host);
     const grant = readGrant(directory, host) ?? {};
     const latest = new X509Certificate(grant.certificatePem ?? current.raw);
     if (!isDue(latest) && latest.publicKey.equals(current.publicKey)) {
-      if (revokedIn(directory).has(serialOf(latest.serialNumber))) throw revoked(host);
+      if (readRevokedSerials(directory).has(serialOf(latest.serialNumber))) throw revoked(host);
       return latest.toString();
     }
-    return keep(directory, grant, await certify(loadAuthority(directory), host, keyOf(current)));
+    return recordGrant(
+      directory,
+      grant,
+      await certify(loadAuthority(directory), host, keyOf(current)),
+    );
   });
 }
 
@@ -128,8 +132,8 @@ export function remember(directory: string, certificate: X509Certificate): void 
   }
 }
 
-export function nameTaken(host: string): DwcpError {
-  return refused(
+export function nameTakenError(host: string): DwcpError {
+  return identityError(
     `the cluster already has a host "${host}"`,
     `Choose another name. If that host is permanently gone, or was reinstalled, run on the CA's host: dwcp token ${host} --replace --host-is-fenced`,
   );
@@ -139,22 +143,25 @@ function checkToken(directory: string, { host, secret, publicKey }: Redemption):
   const grant = readGrant(directory, host);
   if (grant?.token?.secretSha256 !== sha256(secret)) {
     const what = `this token for "${host}" is unknown: it was altered, or a newer one replaced it`;
-    throw refused(what, again(host));
+    throw identityError(what, newTokenHint(host));
   }
   if (grant.certificatePem === undefined) {
     if (Date.now() < grant.token.untilMs) return grant;
     const until = new Date(grant.token.untilMs).toISOString();
-    throw refused(`this token for "${host}" expired on ${until}`, again(host));
+    throw identityError(`this token for "${host}" expired on ${until}`, newTokenHint(host));
   }
   const granted = new X509Certificate(grant.certificatePem);
   if (keyOf(granted).toString('base64') !== publicKey) {
-    throw refused(`this token for "${host}" was already used with another key`, again(host));
+    throw identityError(
+      `this token for "${host}" was already used with another key`,
+      newTokenHint(host),
+    );
   }
-  if (revokedIn(directory).has(serialOf(granted.serialNumber))) throw revoked(host);
+  if (readRevokedSerials(directory).has(serialOf(granted.serialNumber))) throw revoked(host);
   return grant;
 }
 
-function keep(directory: string, grant: Grant, certificatePem: string): string {
+function recordGrant(directory: string, grant: Grant, certificatePem: string): string {
   recordIssued(directory, certificatePem);
   writeGrant(directory, nodeIdOf(new X509Certificate(certificatePem)), {
     ...grant,
@@ -168,11 +175,11 @@ function keyOf(certificate: X509Certificate): Buffer {
 }
 
 function validSerials(directory: string, host: string): readonly string[] {
-  const gone = revokedIn(directory);
-  return issuedTo(directory, host).filter((serial) => !gone.has(serial));
+  const revokedSerials = readRevokedSerials(directory);
+  return issuedTo(directory, host).filter((serial) => !revokedSerials.has(serial));
 }
 
-function revokedIn(directory: string): ReadonlySet<string> {
+function readRevokedSerials(directory: string): ReadonlySet<string> {
   const { crl } = readSigned(crlFileOf(directory), loadAuthority(directory).certificatePem);
   return new Set(crl.entries.map(({ serialNumber }) => serialOf(serialNumber)));
 }
@@ -192,14 +199,14 @@ function writeGrant(directory: string, host: string, grant: Grant): void {
   replaceFile(grantFileOf(directory, host), `${JSON.stringify(grant)}\n`);
 }
 
-function again(host: string): string {
+function newTokenHint(host: string): string {
   return `For a new token, run on the CA's host: dwcp token ${host}`;
 }
 
 function revoked(host: string): DwcpError {
-  return refused(`the certificate of "${host}" was revoked`, again(host));
+  return identityError(`the certificate of "${host}" was revoked`, newTokenHint(host));
 }
 
-function refused(what: string, hint: string): DwcpError {
+function identityError(what: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', what, { hint });
 }

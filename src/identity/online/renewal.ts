@@ -21,14 +21,14 @@ import { AuthorityService } from './service.ts';
 import { pinOf } from './token.ts';
 
 const DAY_MS = 86_400_000;
-const LOOK_EVERY_MS = 1_000;
+const POLL_INTERVAL_MS = 1_000;
 const FETCH_EVERY_MS = 600_000;
 const SIGN_CRL_AFTER_DAYS = 30;
 /** How many hosts one fetch tries. */
-const ASKED_MAX = 4;
+const HOSTS_PER_FETCH_MAX = 4;
 const NOTIFIED_AT_ONCE = 16;
 
-export interface RenewalParts {
+export interface RenewalDependencies {
   readonly files: IdentityFiles & { readonly crlFile: string };
   readonly credentials: Credentials;
   /** Passed on to joining hosts, because all hosts need the same value. */
@@ -43,7 +43,7 @@ export interface RenewalParts {
 
 export class Renewal {
   readonly service: AuthorityService;
-  readonly #parts: RenewalParts;
+  readonly #dependencies: RenewalDependencies;
   readonly #directory: string;
   #issuer: string | undefined;
   #problem: string | null = null;
@@ -55,18 +55,18 @@ export class Renewal {
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
 
-  constructor(parts: RenewalParts) {
-    this.#parts = parts;
-    this.#directory = grants.authorityDirectoryOf(parts.files);
+  constructor(dependencies: RenewalDependencies) {
+    this.#dependencies = dependencies;
+    this.#directory = grants.authorityDirectoryOf(dependencies.files);
     this.service = new AuthorityService({
       answer: (request, caller) => this.#answer(request, caller),
-      onRefused: (why, from) => parts.log('warn', `refused a request from ${from}: ${why}`),
+      onRefused: (why, from) => dependencies.log('warn', `refused a request from ${from}: ${why}`),
     });
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   warnings(): readonly string[] {
-    if (!this.#parts.isByzantine() || !grants.hasAuthorityKey(this.#directory)) return [];
+    if (!this.#dependencies.isByzantine() || !grants.hasAuthorityKey(this.#directory)) return [];
     return [
       `under PBFT no host may have the CA's key, and nothing is renewed: move ${this.#directory} off this host`,
     ];
@@ -79,18 +79,18 @@ export class Renewal {
   }
 
   get #isIssuer(): boolean {
-    return grants.hasAuthorityKey(this.#directory) && !this.#parts.isByzantine();
+    return grants.hasAuthorityKey(this.#directory) && !this.#dependencies.isByzantine();
   }
 
-  #lookLater(delayMs = LOOK_EVERY_MS): void {
+  #schedulePoll(delayMs = POLL_INTERVAL_MS): void {
     if (this.#isStopped) return;
-    const look = (): void =>
-      void this.#look().finally(() => this.#lookLater(untilBeatMs(LOOK_EVERY_MS)));
-    this.#timer = setTimeout(look, delayMs).unref();
+    const poll = (): void =>
+      void this.#renewIfDue().finally(() => this.#schedulePoll(untilBeatMs(POLL_INTERVAL_MS)));
+    this.#timer = setTimeout(poll, delayMs).unref();
   }
 
   /** Goes by the time of day, so that a host also catches up after its clock was set. */
-  async #look(): Promise<void> {
+  async #renewIfDue(): Promise<void> {
     const isIssuer = this.#isIssuer;
     const sinceMs = Math.abs(Date.now() - this.#triedMs);
     // Earlier failures say nothing once the clock has jumped, or the CA has come or gone.
@@ -108,10 +108,13 @@ export class Renewal {
     } catch (error) {
       const { message } = error as Error;
       if (message !== this.#problem) {
-        this.#parts.log('warn', `cannot renew the certificate and the CRL for now: ${message}`);
+        this.#dependencies.log(
+          'warn',
+          `cannot renew the certificate and the CRL for now: ${message}`,
+        );
       }
       this.#problem = message;
-      this.#pauseMs = Math.min(FETCH_EVERY_MS, 2 * Math.max(LOOK_EVERY_MS, pauseMs));
+      this.#pauseMs = Math.min(FETCH_EVERY_MS, 2 * Math.max(POLL_INTERVAL_MS, pauseMs));
     }
   }
 
@@ -120,42 +123,47 @@ export class Renewal {
   }
 
   async #sign(): Promise<void> {
-    const { credentials, isMember, peers } = this.#parts;
+    const { credentials, isMember, peers } = this.#dependencies;
     const directory = this.#directory;
     this.#signedPem = await withAuthorityLock(directory, async () => {
       const signed = this.#parse(this.#readSigned());
       // After the CA was restored from a backup, this host may know revocations that the CA lacks.
       const { serials, number } = credentials.revocationList ?? signed;
-      const lacking = [...serials].filter((serial) => !signed.serials.has(serial));
+      const missingSerials = [...serials].filter((serial) => !signed.serials.has(serial));
       const isOld = signed.nextUpdateMs - Date.now() < (LIST_DAYS - SIGN_CRL_AFTER_DAYS) * DAY_MS;
       const isBehind = signed.number <= number && signed.pem !== credentials.revocationList?.pem;
-      if (isOld || isBehind || lacking.length > 0) {
-        await signList(directory, lacking, LIST_DAYS, number);
+      if (isOld || isBehind || missingSerials.length > 0) {
+        await signList(directory, missingSerials, LIST_DAYS, number);
       }
       return this.#readSigned();
     });
     if (this.#takeList(this.#signedPem)) void this.#notify(peers().map(({ id }) => id));
-    const own = new X509Certificate(credentials.identity.certificatePem);
-    if (grants.isDue(own)) this.#takeCertificate(await grants.renew(directory, own, isMember));
+    const currentCertificate = new X509Certificate(credentials.identity.certificatePem);
+    if (grants.isDue(currentCertificate))
+      this.#takeCertificate(await grants.renew(directory, currentCertificate, isMember));
   }
 
   /** A host that misses this learns of the new CRL at its next fetch. */
   async #notify(hosts: readonly string[]): Promise<void> {
-    const left = hosts.values();
+    const remainingHosts = hosts.values();
     const work = async (): Promise<void> => {
-      for (const host of left) await this.#ask(host, { type: 'notify' }).catch(() => {});
+      for (const host of remainingHosts)
+        await this.#sendRequest(host, { type: 'notify' }).catch(() => {});
     };
     await Promise.all(Array.from({ length: NOTIFIED_AT_ONCE }, work));
   }
 
   async #fetch(): Promise<void> {
-    const untried = this.#parts.peers().map(({ id }) => id);
+    const untried = this.#dependencies.peers().map(({ id }) => id);
     let problem: unknown;
-    for (let asked = 0; asked < ASKED_MAX && untried.length > 0; asked += 1) {
-      const known = untried.indexOf(this.#issuer ?? '');
-      const [host = ''] = untried.splice(known < 0 ? randomInt(untried.length) : known, 1);
+    for (let attempts = 0; attempts < HOSTS_PER_FETCH_MAX && untried.length > 0; attempts += 1) {
+      const issuerIndex = untried.indexOf(this.#issuer ?? '');
+      const [host = ''] = untried.splice(
+        issuerIndex < 0 ? randomInt(untried.length) : issuerIndex,
+        1,
+      );
       try {
-        const { crlPem, certificatePem, issuer } = await this.#ask(host, { type: 'renew' });
+        const { crlPem, certificatePem, issuer } = await this.#sendRequest(host, { type: 'renew' });
         if (crlPem !== undefined) this.#takeList(crlPem);
         if (certificatePem !== undefined) this.#takeCertificate(certificatePem);
         this.#issuer = issuer ?? this.#issuer;
@@ -167,8 +175,8 @@ export class Renewal {
     throw problem ?? new Error("no host with the CA's key was found");
   }
 
-  async #ask(host: string, request: Request): Promise<Answer> {
-    const peer = this.#parts.peers().find(({ id }) => id === host);
+  async #sendRequest(host: string, request: Request): Promise<Answer> {
+    const peer = this.#dependencies.peers().find(({ id }) => id === host);
     if (peer === undefined || this.#isStopped) return {};
     const { authorityPem, certificatePem: cert, privateKeyPem: key } = this.#identity;
     const address = { host: peer.host, port: peer.port };
@@ -176,7 +184,7 @@ export class Renewal {
   }
 
   get #identity(): Credentials['identity'] {
-    return this.#parts.credentials.identity;
+    return this.#dependencies.credentials.identity;
   }
 
   #parse(pem: string): RevocationList {
@@ -185,7 +193,7 @@ export class Renewal {
 
   /** Returns true if the CRL is newer than the one in use, and so replaced it. */
   #takeList(pem: string): boolean {
-    const { credentials, files, reload } = this.#parts;
+    const { credentials, files, reload } = this.#dependencies;
     const inUse = credentials.revocationList;
     if (this.#isStopped || pem === inUse?.pem) return false;
     const list = this.#parse(pem);
@@ -197,30 +205,34 @@ export class Renewal {
 
   #takeCertificate(pem: string): void {
     const { nodeId, authorityPem, certificatePem } = this.#identity;
-    const [next, own] = [new X509Certificate(pem), new X509Certificate(certificatePem)];
+    const [next, currentCertificate] = [
+      new X509Certificate(pem),
+      new X509Certificate(certificatePem),
+    ];
     const isOurs =
       next.verify(new X509Certificate(authorityPem).publicKey) &&
-      next.publicKey.equals(own.publicKey) &&
+      next.publicKey.equals(currentCertificate.publicKey) &&
       nodeIdOf(next) === nodeId;
     if (!isOurs) throw new Error("the certificate that arrived is not this host's");
-    if (this.#isStopped || Date.parse(next.validTo) <= Date.parse(own.validTo)) return;
-    replaceFile(this.#parts.files.certFile, next.toString());
-    this.#parts.reload();
-    this.#parts.log('info', `renewed the certificate of this host until ${next.validTo}`);
+    if (this.#isStopped || Date.parse(next.validTo) <= Date.parse(currentCertificate.validTo))
+      return;
+    replaceFile(this.#dependencies.files.certFile, next.toString());
+    this.#dependencies.reload();
+    this.#dependencies.log('info', `renewed the certificate of this host until ${next.validTo}`);
   }
 
   async #answer(request: Request, caller: X509Certificate | null): Promise<Answer> {
-    const { credentials, isMember, electionMs, log } = this.#parts;
+    const { credentials, isMember, electionMs, log } = this.#dependencies;
     const directory = this.#directory;
     const { nodeId } = this.#identity;
     if (request.type === 'join') {
-      if (!this.#isIssuer) throw refused(`"${nodeId}" lacks the CA's key, or runs PBFT`);
+      if (!this.#isIssuer) throw identityError(`"${nodeId}" lacks the CA's key, or runs PBFT`);
       const certificatePem = await grants.redeem(directory, request, isMember);
       log('info', `granted a certificate to "${request.host}", which presented a join token`);
       return { certificatePem, crlPem: this.#readSigned(), electionMs };
     }
     if (caller === null || credentials.isRevoked(caller)) {
-      throw refused('the certificate has expired, was revoked, or is from another CA');
+      throw identityError('the certificate has expired, was revoked, or is from another CA');
     }
     if (request.type === 'notify') {
       this.#issuer = nodeIdOf(caller);
@@ -236,6 +248,6 @@ export class Renewal {
   }
 }
 
-function refused(what: string): DwcpError {
+function identityError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', what, { hint: 'See docs/how-to/certificates.md.' });
 }

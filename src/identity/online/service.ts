@@ -16,19 +16,19 @@ const CONNECTIONS_MAX = 64;
 /** Refusals are answered and logged no faster than this. Valid requests do not wait for them. */
 export const REFUSAL_EVERY_MS = 250;
 
-export interface ServiceParts {
+export interface ServiceDependencies {
   /** `caller` is the client's certificate, if our CA signed it and it has not expired. */
   readonly answer: (request: Request, caller: X509Certificate | null) => Promise<Answer>;
   readonly onRefused: (why: string, from: string) => void;
 }
 
 export class AuthorityService {
-  readonly #parts: ServiceParts;
+  readonly #dependencies: ServiceDependencies;
   readonly #open = new Set<TLSSocket>();
   #nextRefusalMs = 0;
 
-  constructor(parts: ServiceParts) {
-    this.#parts = parts;
+  constructor(dependencies: ServiceDependencies) {
+    this.#dependencies = dependencies;
   }
 
   serve(socket: TLSSocket): void {
@@ -61,7 +61,7 @@ export class AuthorityService {
     const request = requestSchema.parse(await readLine(socket, REQUEST_BYTES_MAX));
     const caller = socket.authorized ? (socket.getPeerX509Certificate() ?? null) : null;
     try {
-      return await this.#parts.answer(request, caller);
+      return await this.#dependencies.answer(request, caller);
     } catch (error) {
       const nowMs = performance.now();
       const waitMs = Math.max(0, this.#nextRefusalMs - nowMs);
@@ -69,7 +69,7 @@ export class AuthorityService {
       this.#nextRefusalMs = nowMs + waitMs + REFUSAL_EVERY_MS;
       await delay(waitMs, null, { ref: false });
       const { message } = error as Error;
-      this.#parts.onRefused(message, from);
+      this.#dependencies.onRefused(message, from);
       const hint = error instanceof DwcpError ? error.hint : null;
       return { refusal: { message, hint: hint ?? "See that agent's log." } };
     }

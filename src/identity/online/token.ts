@@ -38,7 +38,7 @@ export function encodeToken(token: JoinToken): string {
 /** Ignores white space, which a terminal or a mail program may have added. */
 export function decodeToken(pasted: string): JoinToken {
   const text = pasted.replace(/\s/g, '');
-  if (!text.startsWith(PREFIX)) throw damaged(`it does not begin with "${PREFIX}"`);
+  if (!text.startsWith(PREFIX)) throw invalidTokenError(`it does not begin with "${PREFIX}"`);
   const body = Buffer.from(text.slice(PREFIX.length), 'base64url').subarray(0, -CHECKSUM_BYTES);
   const end = PIN_BYTES + SECRET_BYTES;
   const [first, second, third] = body.subarray(end).toString().split(' ');
@@ -51,10 +51,10 @@ export function decodeToken(pasted: string): JoinToken {
     const token = { host, issuer, address: at, pin, secret };
     if (encodeToken(token) === text) return token;
   }
-  throw damaged('it was altered or cut short');
+  throw invalidTokenError('it was altered or cut short');
 }
 
-function damaged(why: string): DwcpError {
+function invalidTokenError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_IDENTITY', `this is not a valid join token: ${why}`, {
     hint: 'Copy the whole token that "dwcp init" or "dwcp token HOST" printed.',
   });

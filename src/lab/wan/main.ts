@@ -49,7 +49,7 @@ function runIn(wan: Wan, command: readonly string[]): Promise<number> {
   });
 }
 
-async function converse(wan: Wan): Promise<number> {
+async function runInteractively(wan: Wan): Promise<number> {
   console.error(`host a: ip netns exec ${wan.a} ...   ${wan.addresses.a}`);
   console.error(`host b: ip netns exec ${wan.b} ...   ${wan.addresses.b}`);
   for await (const line of createInterface({ input: process.stdin })) {
@@ -81,7 +81,7 @@ async function main(): Promise<number> {
   const profile = profileOf(values.profile);
   return await withWan({ profile, seed: Number(values.seed) }, async (wan) => {
     if (positionals.length > 0) await wan.set(changeOf(positionals));
-    return await (command.length > 0 ? runIn(wan, command) : converse(wan));
+    return await (command.length > 0 ? runIn(wan, command) : runInteractively(wan));
   });
 }
 

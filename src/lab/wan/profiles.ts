@@ -34,17 +34,17 @@ export const PROFILES: Readonly<Record<WanProfile, WanShape>> = {
 
 /** Fills in the defaults: no jitter, no loss, and a queue of one bandwidth-delay product. */
 export function link(
-  said: Partial<WanShape> & Pick<WanShape, 'rateBitsPerSec' | 'roundTripMs'>,
+  overrides: Partial<WanShape> & Pick<WanShape, 'rateBitsPerSec' | 'roundTripMs'>,
 ): WanShape {
   return {
     jitterMs: 0,
     lossPercent: 0,
     burstPackets: 1,
     badLossPercent: 100,
-    queueBytes: queueOf(said.rateBitsPerSec, said.roundTripMs),
+    queueBytes: queueOf(overrides.rateBitsPerSec, overrides.roundTripMs),
     reorder: false,
     cut: false,
-    ...said,
+    ...overrides,
   };
 }
 

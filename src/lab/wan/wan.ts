@@ -93,7 +93,7 @@ const directionSchema: z.ZodType<WanDirectionStats> = z.object({
 
 const hostSchema = z.object({ namespace: z.string(), address: z.string() });
 
-const saidSchema = z.discriminatedUnion('type', [
+const programMessageSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('ready'), a: hostSchema, b: hostSchema, realtime: z.boolean() }),
   z.object({ type: z.literal('ok') }),
   z.object({
@@ -105,7 +105,7 @@ const saidSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('error'), message: z.string() }),
 ]);
 
-type Said = z.infer<typeof saidSchema>;
+type ProgramMessage = z.infer<typeof programMessageSchema>;
 
 const PROGRAM = join(checkout, 'build/lab/wan-link');
 const HINT =
@@ -116,10 +116,10 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
   const program = new LinkProgram([`seed=${seed}`, ...argv(shape)]);
   const ready = await program.next();
   if (ready.type !== 'ready') throw unexpected(ready);
-  const ask = async (command: string): Promise<Said> => {
-    const said = await program.ask(command);
-    if (said.type === 'error') throw new DwcpError('ERR_DWCP_USAGE', said.message);
-    return said;
+  const ask = async (command: string): Promise<ProgramMessage> => {
+    const reply = await program.ask(command);
+    if (reply.type === 'error') throw new DwcpError('ERR_DWCP_USAGE', reply.message);
+    return reply;
   };
   const enter = (name: string): string[] => ['nsenter', `--net=/run/netns/${name}`, '--'];
   return {
@@ -135,9 +135,9 @@ export async function startWan({ profile, seed = 1 }: WanOptions): Promise<Wan> 
       );
     },
     stats: async () => {
-      const said = await ask('stats');
-      if (said.type !== 'stats') throw unexpected(said);
-      return { ab: said.ab, ba: said.ba, cpuSeconds: said.cpuSeconds };
+      const reply = await ask('stats');
+      if (reply.type !== 'stats') throw unexpected(reply);
+      return { ab: reply.ab, ba: reply.ba, cpuSeconds: reply.cpuSeconds };
     },
     stop: () => program.stop(),
   };
@@ -156,13 +156,13 @@ function argv(shape: Partial<WanShape>): string[] {
   return Object.entries(shape).map(([key, value]) => `${key}=${Number(value)}`);
 }
 
-function unexpected(said: Said): DwcpError {
-  const message = said.type === 'error' ? said.message : `unexpected answer "${said.type}"`;
+function unexpected(reply: ProgramMessage): DwcpError {
+  const message = reply.type === 'error' ? reply.message : `unexpected answer "${reply.type}"`;
   return new DwcpError('ERR_DWCP_PROTOCOL', `wan-link: ${message}`);
 }
 
 interface Waiter {
-  readonly resolve: (said: Said) => void;
+  readonly resolve: (reply: ProgramMessage) => void;
   readonly reject: (error: DwcpError) => void;
 }
 
@@ -171,7 +171,7 @@ class LinkProgram {
   readonly #process: ChildProcessByStdio<Writable, Readable, Readable>;
   readonly #waiting: Waiter[] = [];
   readonly #ended: Promise<unknown>;
-  #complaint = '';
+  #stderrText = '';
   #hasEnded = false;
 
   constructor(args: readonly string[]) {
@@ -179,7 +179,7 @@ class LinkProgram {
     // cleanly.
     this.#process = spawn(PROGRAM, args, { stdio: ['pipe', 'pipe', 'pipe'], detached: true });
     this.#process.stderr.setEncoding('utf8').on('data', (text: string) => {
-      this.#complaint = (this.#complaint + text).slice(-1000);
+      this.#stderrText = (this.#stderrText + text).slice(-1000);
     });
     // A write fails when the link has exited. The `close` handler below rejects the waiters.
     this.#process.stdin.on('error', () => undefined);
@@ -187,7 +187,7 @@ class LinkProgram {
     this.#ended = new Promise<void>((resolve) => {
       const end = (why: string): void => {
         this.#hasEnded = true;
-        for (const waiter of this.#waiting.splice(0)) waiter.reject(this.#gone(why));
+        for (const waiter of this.#waiting.splice(0)) waiter.reject(this.#exitError(why));
         resolve();
       };
       this.#process.once('error', (error) => end(error.message));
@@ -195,13 +195,13 @@ class LinkProgram {
     });
   }
 
-  ask(command: string): Promise<Said> {
+  ask(command: string): Promise<ProgramMessage> {
     this.#process.stdin.write(`${command}\n`);
     return this.next();
   }
 
-  next(): Promise<Said> {
-    if (this.#hasEnded) return Promise.reject(this.#gone('it ended'));
+  next(): Promise<ProgramMessage> {
+    if (this.#hasEnded) return Promise.reject(this.#exitError('it ended'));
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
   }
 
@@ -213,14 +213,14 @@ class LinkProgram {
   #answer(line: string): void {
     const waiter = this.#waiting.shift();
     try {
-      waiter?.resolve(saidSchema.parse(JSON.parse(line)));
+      waiter?.resolve(programMessageSchema.parse(JSON.parse(line)));
     } catch (cause) {
       waiter?.reject(new DwcpError('ERR_DWCP_PROTOCOL', `wan-link said: ${line}`, { cause }));
     }
   }
 
-  #gone(why: string): DwcpError {
-    const said = this.#complaint.trim();
-    return new DwcpError('ERR_DWCP_UNSUPPORTED', said || `wan-link: ${why}`, { hint: HINT });
+  #exitError(why: string): DwcpError {
+    const reply = this.#stderrText.trim();
+    return new DwcpError('ERR_DWCP_UNSUPPORTED', reply || `wan-link: ${why}`, { hint: HINT });
   }
 }

@@ -23,7 +23,7 @@ export interface Ownership {
    * Reports that this host has frozen the source VM of a migration for switchover. A PBFT cluster
    * commits a migration only after that report is in its log.
    */
-  fenced?(migrationId: string): void;
+  recordFreeze?(migrationId: string): void;
   readonly runAttestations?: RunAttestations | undefined;
   /**
    * The VM's owner according to the log entries that this host has applied. It may be stale, so use

@@ -105,11 +105,11 @@ export interface ChunkTransfer {
  * The progress of receiving one chunk. `ready`: the peer may start sending. `verified`: the chunk
  * matched its hash and is stored durably.
  */
-export type LandingEvent =
+export type ChunkReceiveEvent =
   | { readonly type: 'ready' | 'verified' }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-export interface ChunkLanding {
+export interface ChunkReceiver {
   /** Closes the transfer and then checks the hash, so that the peer cannot change the hashed bytes. */
   verify(): void;
   close(): void;
@@ -125,11 +125,11 @@ export interface StateShelf {
    * chunks that are already stored intact.
    */
   begin(manifest: StateManifest, done: Completion<readonly string[]>): void;
-  land(
+  receiveChunk(
     link: BulkLink,
     transfer: ChunkTransfer,
-    listener: (event: LandingEvent) => void,
-  ): ChunkLanding;
+    listener: (event: ChunkReceiveEvent) => void,
+  ): ChunkReceiver;
   /** Sends a stored chunk to the peer. Completes when the peer has acknowledged it. */
   serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void };
   /** Atomically makes this version, whose chunks are all stored, the state's current version. */

@@ -126,7 +126,7 @@ export interface LibvirtConnection {
   forgetSnapshot(domain: DomainId, snapshot: Snapshot, done: Completion<void>): void;
 
   /** Refuses a domain that has snapshots. */
-  begin(domain: DomainId, flags: number, done: Completion<Begun>): void;
+  begin(domain: DomainId, flags: number, done: Completion<BeginResult>): void;
   /** Starts the destination QEMU, and completes with the cookie for `perform`. */
   prepare(phase: Phase, done: Completion<Uint8Array>): void;
   /** Completes once the source is paused and the destination QEMU has loaded the VM. */
@@ -142,7 +142,7 @@ export interface LibvirtConnection {
    * libvirt's job does too. `DomainHost.process(keeper).kill` ends it, and
    * `DomainHost.findKeepers(label)` finds it.
    */
-  keep(label: string, done: Completion<ProcessId>): void;
+  startKeeper(label: string, done: Completion<ProcessId>): void;
   /** The listener is called once if libvirtd closes the connection, but not after `close`. */
   onClose(listener: (error: DwcpError) => void): void;
   /** Closes the agent's descriptor, and leaves a keeper's open. Pending calls fail. Idempotent. */
@@ -158,7 +158,7 @@ export interface Snapshot {
   readonly isCurrent: boolean;
 }
 
-export interface Begun {
+export interface BeginResult {
   readonly xml: string;
   readonly cookie: Uint8Array;
 }

@@ -3,7 +3,7 @@ import type { Completion } from '../../util/errors.ts';
 import type { GuestDescription } from '../hypervisor.ts';
 import type { DiskHost, ProcessDisks } from '../vmm/disk-host.ts';
 import type { Target } from '../vmm/disk-images.ts';
-import type { DiskTerms } from '../vmm/disk-terms.ts';
+import type { DiskParameters } from '../vmm/disk-parameters.ts';
 import type { DiskSpace } from '../warnings.ts';
 
 export interface DomainDiskHost extends DiskHost {
@@ -26,7 +26,7 @@ export interface DiskContents {
     source: {
       readonly pid: number;
       readonly blocks: unknown;
-      readonly terms: DiskTerms;
+      readonly parameters: DiskParameters;
       readonly declared: readonly string[];
     },
     done: Completion<GuestDescription['launch']>,

@@ -20,14 +20,14 @@ import type { XmlElement } from './xml.ts';
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<
   QemuProcess,
-  'storage' | 'giveConnection' | 'lastOutput' | 'pauseCause' | 'notePauseCause'
+  'storage' | 'giveConnection' | 'lastOutput' | 'pauseCause' | 'recordPauseCause'
 >;
 
 export interface DomainHost {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: HookState;
-  readonly notes: DomainNotes;
+  readonly notes: DomainRecords;
   readonly snapshots: SnapshotStore;
   /** Absent in simulations. */
   readonly switchPorts?: SwitchPorts;
@@ -84,7 +84,7 @@ export interface DomainReference extends GuestReference {
 }
 
 /** What a restarted agent must know about a domain to finish or undo a migration. Plain JSON. */
-export interface DomainNote extends DomainId {
+export interface DomainRecord extends DomainId {
   /** The disks that the operator declared shared. */
   readonly sharedDisks?: readonly string[];
   /** The images that the last migration took for shared, whether declared or not. */
@@ -96,19 +96,19 @@ export interface DomainNote extends DomainId {
    * Set from before Begin until the migration is undone, or the source is removed. A note that
    * replaces a lost one has it too, although there may have been no migration.
    */
-  readonly outgoing?: OutgoingNote | undefined;
+  readonly outgoing?: OutgoingDomainRecord | undefined;
   /** Set from before Prepare until the domain has arrived and is defined, or is discarded. */
-  readonly incoming?: IncomingNote | undefined;
+  readonly incoming?: IncomingDomainRecord | undefined;
 }
 
-export interface OutgoingNote {
+export interface OutgoingDomainRecord {
   /** The VM ran when Perform began, so a pause is the migration's. */
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
   readonly downtimeLimitMs: number;
 }
 
-export interface IncomingNote {
+export interface IncomingDomainRecord {
   /** The checked XML to define once the domain has arrived. */
   readonly definition: string;
   /** Finish may have been sent, so the VM may have run. */
@@ -118,15 +118,15 @@ export interface IncomingNote {
 }
 
 /** Notes outlive the agent, but need not outlive the host. */
-export interface DomainNotes {
-  all(): readonly DomainNote[];
+export interface DomainRecords {
+  all(): readonly DomainRecord[];
   /** The notes that `all` could not read, each once: when it is readable, unless it was replaced. */
-  missed(): readonly DomainNote[];
-  read(name: string): DomainNote | null;
+  takeMissedRecords(): readonly DomainRecord[];
+  read(name: string): DomainRecord | null;
   /** Why a note that exists cannot be read, or null. */
   problemWith(name: string): DwcpError | null;
   /** Throws when the disk is full. */
-  write(note: DomainNote): void;
+  write(record: DomainRecord): void;
   remove(name: string): void;
 }
 

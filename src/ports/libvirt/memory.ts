@@ -27,7 +27,7 @@ export interface DomainRam {
     done: Completion<string | null>,
   ): void;
   /** Maps a source's RAM, and starts to track QEMU's writes to it. Throws when it cannot. */
-  track(pid: number): Omit<TrackedRam, 'checkLeftOut'>;
+  track(pid: number): Omit<TrackedRam, 'checkSharedRamExcluded'>;
   /** See `Guest.lastScanMs`. */
   lastScanMs?(pid: number): number;
   /** Maps a destination's RAM. Throws when it cannot. */

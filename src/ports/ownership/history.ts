@@ -73,7 +73,7 @@ export interface VmHistory {
 }
 
 /** The owner's report that it has the VM's process under `epoch`, with these images open. */
-export interface RanCommand {
+export interface RunReportCommand {
   readonly type: 'ran';
   readonly vm: string;
   readonly epoch: number;

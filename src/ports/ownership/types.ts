@@ -9,7 +9,7 @@
 
 import type { VoterKey } from '../group/signatures.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
-import type { RanCommand } from './history.ts';
+import type { RunReportCommand } from './history.ts';
 import type { WantedCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -39,13 +39,13 @@ export interface PreparedMigration {
 /**
  * A host's role in consensus. A learner is still catching up with the log and does not vote yet.
  */
-export type Seat = 'none' | 'learner' | 'voter';
+export type ConsensusRole = 'none' | 'learner' | 'voter';
 
 /** `number` identifies the host in the consensus engine, and is never reused. */
 export interface GroupHost {
   readonly host: string;
   readonly number: number;
-  readonly seat: Seat;
+  readonly seat: ConsensusRole;
   /** The `host:port` of the host's control listener, as the host announced it; empty until then. */
   readonly address: string;
   /** The voter whose place this learner takes. */
@@ -74,7 +74,7 @@ export type HostCommand =
   | {
       readonly type: 'seat';
       readonly host: string;
-      readonly seat: Seat;
+      readonly seat: ConsensusRole;
       readonly replaces: ReplacedHost | null;
     }
   /**
@@ -110,19 +110,19 @@ export interface Era {
  * A proposal to start a new log (era) with another consensus engine or other PBFT voters. Only
  * votes for identical proposals are counted together.
  */
-export interface Motion extends Pick<Era, 'engine' | 'voterKeys'> {
+export interface EraProposal extends Pick<Era, 'engine' | 'voterKeys'> {
   /** The host to add as a voter, if any. */
   readonly adds: string | null;
   readonly removes: ReplacedHost | null;
 }
 
 /**
- * A host's vote for a `Motion`, a proposal to change the consensus engine or its voters. Each host
+ * A host's vote for a `EraProposal`, a proposal to change the consensus engine or its voters. Each host
  * has at most one vote at a time.
  */
 export interface Consent {
   readonly host: string;
-  readonly motion: Motion;
+  readonly motion: EraProposal;
   readonly atMs: number;
   readonly why: string;
 }
@@ -139,7 +139,7 @@ export type EraCommand =
  * A statement by `host` in support of a VM's change of owner. Required under PBFT, where hosts do
  * not trust each other.
  */
-export interface Testimony {
+export interface Attestation {
   /**
    * `fence`: the owner states that it froze the VM for a migration's switchover. `vouch`: a voter
    * states that the VM's owner is powered off.
@@ -201,10 +201,10 @@ export interface UpgradeCommand {
 export type OwnershipCommand =
   | HostCommand
   | EraCommand
-  | Testimony
+  | Attestation
   | DocumentCommand
   | UpgradeCommand
-  | RanCommand
+  | RunReportCommand
   | WantedCommand
   | BatchCommand
   | LeaseCommand

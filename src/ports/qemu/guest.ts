@@ -43,11 +43,11 @@ export interface GuestFiles {
 /** Read-only queries about a VM and its host. None of them pauses or resumes the VM. */
 export interface QemuInspector {
   /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
-  readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void;
+  readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
   readAhead?(): void;
-  describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
+  describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */

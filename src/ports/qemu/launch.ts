@@ -9,7 +9,7 @@ import type { DigestKey } from '../memory.ts';
 import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
-import type { Remarks } from '../warnings.ts';
+import type { MigrationWarnings } from '../warnings.ts';
 
 export interface QemuLauncher {
   /**
@@ -59,7 +59,7 @@ export interface RunDirectory {
  */
 export interface DestinationSlot {
   /** What this host has to tell the operator so far. */
-  readonly remarks?: Remarks | null;
+  readonly remarks?: MigrationWarnings | null;
   /** The source offers to have dwcp copy the shared RAM itself, outside QEMU's migration stream. */
   readonly isDirectOffered: boolean;
   /**

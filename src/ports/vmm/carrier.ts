@@ -3,7 +3,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import type { TransferProfile } from '../transfer-profile.ts';
 import type { BulkLink, PageClasses, StorageReads, TransferName } from '../transport.ts';
 
-export interface Carried {
+export interface CarrierCounters {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
   readonly pages: (PageClasses & StorageReads & { readonly rawBytes: number }) | null;
   readonly wireBytes: number;
@@ -13,13 +13,13 @@ export interface Carried {
 }
 
 export interface Carrier {
-  counters(): Carried;
+  counters(): CarrierCounters;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
   /** Pauses or resumes reading from QEMU. A pause stalls QEMU's migration, but not the guest. */
   setReading(reading: boolean): void;
   /** Calls back once every byte read from QEMU has reached the destination. A failed transfer never calls back. */
-  whenCarried(done: () => void): void;
+  whenDelivered(done: () => void): void;
   close(): void;
 }
 

@@ -8,7 +8,7 @@ import type { DigestKey, Digests } from '../memory.ts';
 import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
 import type { VolumeHost } from '../volumes.ts';
 import type { ImageStore, Target } from './disk-images.ts';
-import type { CopiedDisk, OutgoingDisk } from './disk-terms.ts';
+import type { CopiedDisk, OutgoingDisk } from './disk-parameters.ts';
 
 /**
  * Identifies one disk's transfer between two hosts. The disk's blocks travel to the destination
@@ -46,8 +46,8 @@ export interface DiskHost extends ImageStore {
    * Tells the destination that the source is ready to receive the hashes of its existing blocks.
    * The destination must wait for this, because a transfer fails if its receiver is not open yet.
    */
-  sendCue(lane: Lane, done: Completion<void>): Closable;
-  awaitCue(lane: Lane, done: Completion<void>): Closable;
+  sendReadySignal(lane: Lane, done: Completion<void>): Closable;
+  awaitReadySignal(lane: Lane, done: Completion<void>): Closable;
 }
 
 /** What the kernel reports about the disks of one QEMU process. */
@@ -88,16 +88,16 @@ export interface DiskReader extends Closable {
    * destination uses its own copy of a read-only medium, such as an ISO, and a block of that copy
    * differs.
    */
-  read(exportName: string, wanted: WantedBlocks, done: Completion<void>): void;
+  read(exportName: string, wantedBlocks: WantedBlocks, done: Completion<void>): void;
   /** Completes when the destination has written every queued block. */
-  awaitLanded(done: Completion<void>): void;
+  awaitWritten(done: Completion<void>): void;
   /** The transfer's counters. The wire bytes include the block hashes that the destination sent. */
   counters(): PageSendCounters;
   /**
    * From now on, memory pages that equal a block of this disk are sent as references to that block.
    */
-  startNaming(): void;
-  stopNaming(): void;
+  startDeduplication(): void;
+  stopDeduplication(): void;
 }
 
 export interface SourceImage {

@@ -1,6 +1,6 @@
 /** A host's image files, and its records of which image is current. Calls throw when the file system fails. */
 import type { Completion } from '../../util/errors.ts';
-import type { Holding, IncomingDisk } from './disk-terms.ts';
+import type { ExistingContent, IncomingDisk } from './disk-parameters.ts';
 
 export interface FoundImage {
   readonly isDevice: boolean;
@@ -31,7 +31,7 @@ export interface ImageFacts {
   /** An id that is the same for every path to one file or block device. Null for anything else. */
   identityOf(file: string): string | null;
   /** An id that is the same for every path to one image, even before the image is created. */
-  placeOf(file: string): string;
+  identityOrRealPathOf(file: string): string;
   isDevice(file: string): boolean;
   /** The modification time. Throws when the file is gone. */
   writtenMs(file: string): number;
@@ -42,7 +42,7 @@ export interface ImageFacts {
    * Why no image can be created under this path, or null if one can. Missing directories are an
    * obstacle only for a path that the operator chose; dwcp creates them for its own paths.
    */
-  whyNoPlace(file: string, isOperatorsPath: boolean): string | null;
+  pathObstacle(file: string, isOperatorsPath: boolean): string | null;
   freeSpaceFor(file: string): FreeSpace;
 }
 
@@ -104,7 +104,7 @@ export interface RecordedImages {
    * The records of these images, whichever path names them. Without `vm`, the records of all VMs
    * are searched.
    */
-  about(files: readonly string[], vm?: string): readonly StoredRecord[];
+  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[];
 }
 
 /** One record per image. Every change but `writeAll` is durable on return. */
@@ -137,7 +137,7 @@ export interface ImageStore extends ImageView {
 export interface Target extends IncomingDisk, Pick<ImageRecord, 'label'> {
   readonly file: string;
   /** What the image contains before the disk is copied into it. `zeros`: it does not exist yet. */
-  readonly holds: Holding;
+  readonly holds: ExistingContent;
   /** The target is a block device that is larger than the raw disk. */
   readonly isOversized: boolean;
   /** The image's record from before this migration. */

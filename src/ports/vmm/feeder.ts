@@ -27,7 +27,7 @@ export interface Feeder {
    */
   allowConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
-  say(bytes: Uint8Array): void;
+  sendToSource(bytes: Uint8Array): void;
   /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */
   replace(qemuPath: string): void;
   /**

@@ -58,4 +58,4 @@ export interface UnmetNeed {
 export type FindUnmet = (needs: readonly Need[], done: Completion<readonly UnmetNeed[]>) => void;
 
 /** `check` is the dry run of a migration, also for a plan. `start` includes failover. */
-export type Occasion = 'check' | 'migration' | 'cutover' | 'start';
+export type NeedsCheckOccasion = 'check' | 'migration' | 'cutover' | 'start';

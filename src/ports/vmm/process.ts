@@ -67,7 +67,7 @@ export interface QemuProcess {
    */
   exitError(): DwcpError | null;
   /** QEMU has closed the connection, and every event that it sent has been delivered. */
-  readonly hasHeardAll?: boolean;
+  readonly hasDeliveredAllEvents?: boolean;
   isFrozen(): boolean;
   /**
    * Stops the QEMU process with a signal, and completes when every thread is stopped. It answers no
@@ -90,8 +90,8 @@ export interface QemuProcess {
   detach(): void;
   /** The end of QEMU's log, for error messages. Empty when QEMU has printed nothing. */
   lastOutput(): string;
-  /** Returns who paused the VM, as recorded by `notePauseCause`, or `stopped` without a record. */
+  /** Returns who paused the VM, as recorded by `recordPauseCause`, or `stopped` without a record. */
   pauseCause(): PauseCause;
   /** Records on disk who controls whether the VM runs. Throws if that cannot be written. */
-  notePauseCause(cause: PauseCause): void;
+  recordPauseCause(cause: PauseCause): void;
 }

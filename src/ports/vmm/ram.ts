@@ -33,7 +33,7 @@ export interface TrackedRam {
   /**
    * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
    */
-  readonly checkLeftOut: (done: Completion<void>) => void;
+  readonly checkSharedRamExcluded: (done: Completion<void>) => void;
 }
 
 /** Digests a QEMU's RAM as it is now. Fails with `ERR_DWCP_UNSUPPORTED` if it cannot be read. */

@@ -12,7 +12,7 @@ export interface StreamSourceOptions {
   readonly maxBandwidth?: () => number;
   /** The source's expectations that the destination has confirmed. Absent means none. */
   readonly honoured?: readonly string[];
-  /** Why the previous attempt at this migration failed with `StartOver`, if it did. */
+  /** Why the previous attempt at this migration failed with `StartOverError`, if it did. */
   readonly startOverReason?: string;
   /**
    * Called when the paused VM's process has written all its state. It may then be frozen while the destination still

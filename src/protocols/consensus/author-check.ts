@@ -20,16 +20,17 @@ export class AuthorCheck implements AuthoredApplication {
   readonly #machine: OwnershipMachine;
 
   constructor(machine: OwnershipMachine) {
-    assert(machine.charter.era.engine === 'pbft', 'the state machine is in a PBFT era');
+    assert(machine.eraVoting.era.engine === 'pbft', 'the state machine is in a PBFT era');
     this.#machine = machine;
   }
 
   execute(bytes: Uint8Array, author: string): Uint8Array {
     const command = decodeCommand(bytes);
-    if (command === null || speakerOf(command) === author) return this.#machine.execute(bytes);
-    if (!this.#machine.knows(command)) return encodeAnswer(UNKNOWN_COMMAND);
+    if (command === null || requiredAuthorOf(command) === author)
+      return this.#machine.execute(bytes);
+    if (!this.#machine.supportsCommand(command)) return encodeAnswer(UNKNOWN_COMMAND);
     const vm = 'vm' in command ? this.#machine.get(command.vm) : null;
-    return encodeAnswer({ ok: false, code: refusalOf(command), vm });
+    return encodeAnswer({ ok: false, code: wrongAuthorRefusal(command), vm });
   }
 
   encode(): Uint8Array {
@@ -42,12 +43,12 @@ export class AuthorCheck implements AuthoredApplication {
 }
 
 /** The only host that may submit this command, or null if no single host may. */
-function speakerOf(command: OwnershipCommand): string | null {
+function requiredAuthorOf(command: OwnershipCommand): string | null {
   const { type } = command;
   if (type === 'seat' || type === 'dismiss') return null;
   return command.type === 'prepare' ? command.from : command.host;
 }
 
-function refusalOf({ type }: OwnershipCommand): OwnershipRefusal {
+function wrongAuthorRefusal({ type }: OwnershipCommand): OwnershipRefusal {
   return type === 'commit' || type === 'abort' ? 'notDestination' : 'otherOwner';
 }

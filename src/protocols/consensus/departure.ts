@@ -30,11 +30,11 @@ export type Departure =
  * How long a removed voter that knows no leader waits for a peer to confirm that it may shut down.
  * Older releases never confirm. This is shorter than the timeout of `host leave`.
  */
-export const UNCONFIRMED_US = 15_000_000;
+export const CONFIRMATION_TIMEOUT_US = 15_000_000;
 
-export function departure({ isDismissed, vote, leaderlessUs }: DepartureFacts): Departure {
+export function decideDeparture({ isDismissed, vote, leaderlessUs }: DepartureFacts): Departure {
   if (vote === 'released') return 'leave';
   if (!isDismissed) return 'stay';
   if (vote === 'none') return 'leave';
-  return leaderlessUs >= UNCONFIRMED_US ? 'giveUp' : 'stay';
+  return leaderlessUs >= CONFIRMATION_TIMEOUT_US ? 'giveUp' : 'stay';
 }

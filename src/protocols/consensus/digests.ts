@@ -35,13 +35,13 @@ export type DigestEffect =
  * when idle, but under load that never happens at the same index on all hosts.
  */
 export const DIGEST_EVERY_ENTRIES = 256;
-const KEPT_MAX = 8;
+const DIGESTS_PER_HOST_MAX = 8;
 
 export class DigestComparison {
   readonly #self: string;
   /** Each host's last digests, the newest first. */
   readonly #digests = new Map<string, readonly StateDigest[]>();
-  readonly #disagreeing = new Set<string>();
+  readonly #disagreeingHosts = new Set<string>();
   #outvotedAt: LogPoint | null;
 
   constructor(self: string, outvotedAt: LogPoint | null) {
@@ -54,16 +54,21 @@ export class DigestComparison {
   }
 
   /** The hosts whose state differed from this host's when they were last compared; sorted. */
-  get disagreeing(): readonly string[] {
-    return [...this.#disagreeing].sort();
+  get disagreeingHosts(): readonly string[] {
+    return [...this.#disagreeingHosts].sort();
   }
 
   step(input: DigestInput): readonly DigestEffect[] {
     const host = input.type === 'computed' ? this.#self : input.peer;
-    const others = (this.#digests.get(host) ?? []).filter((each) => order(each, input.state) !== 0);
-    this.#digests.set(host, [input.state, ...others].slice(0, KEPT_MAX));
+    const others = (this.#digests.get(host) ?? []).filter(
+      (each) => compareLogPoints(each, input.state) !== 0,
+    );
+    this.#digests.set(host, [input.state, ...others].slice(0, DIGESTS_PER_HOST_MAX));
     const peers = input.type === 'computed' ? [...this.#digests.keys()] : [host];
-    return [...peers.flatMap((peer) => this.#compare(peer)), ...this.#count(input.voters)];
+    return [
+      ...peers.flatMap((peer) => this.#compare(peer)),
+      ...this.#compareWithMajority(input.voters),
+    ];
   }
 
   /** Forgets hosts that left the cluster. */
@@ -71,55 +76,57 @@ export class DigestComparison {
     for (const host of this.#digests.keys()) {
       if (host === this.#self || isHost(host)) continue;
       this.#digests.delete(host);
-      this.#disagreeing.delete(host);
+      this.#disagreeingHosts.delete(host);
     }
   }
 
   #compare(peer: string): readonly DigestEffect[] {
-    const own = this.#own.find((each) => this.#digestOf(peer, each) !== null);
-    if (own === undefined) return [];
-    if (this.#digestOf(peer, own) === own.digest) {
-      this.#disagreeing.delete(peer);
+    const ownDigest = this.#ownDigests.find((each) => this.#digestOf(peer, each) !== null);
+    if (ownDigest === undefined) return [];
+    if (this.#digestOf(peer, ownDigest) === ownDigest.digest) {
+      this.#disagreeingHosts.delete(peer);
       return [];
     }
-    if (this.#disagreeing.has(peer)) return [];
-    this.#disagreeing.add(peer);
-    return [{ type: 'mismatch', peer, at: { era: own.era, index: own.index } }];
+    if (this.#disagreeingHosts.has(peer)) return [];
+    this.#disagreeingHosts.add(peer);
+    return [{ type: 'mismatch', peer, at: { era: ownDigest.era, index: ownDigest.index } }];
   }
 
   /** Compares our digest with the majority's, at the newest index where a majority agrees. */
-  #count(voters: readonly string[]): readonly DigestEffect[] {
-    for (const own of this.#own) {
-      const agreed = this.#majorityAt(own, voters);
+  #compareWithMajority(voters: readonly string[]): readonly DigestEffect[] {
+    for (const ownDigest of this.#ownDigests) {
+      const agreed = this.#majorityDigestAt(ownDigest, voters);
       if (agreed === null) continue;
       const before = this.#outvotedAt;
-      if (agreed !== own.digest) {
-        this.#outvotedAt ??= { era: own.era, index: own.index };
+      if (agreed !== ownDigest.digest) {
+        this.#outvotedAt ??= { era: ownDigest.era, index: ownDigest.index };
         return before === null ? [{ type: 'outvoted', at: this.#outvotedAt }] : [];
       }
-      if (before === null || order(own, before) < 0) return [];
+      if (before === null || compareLogPoints(ownDigest, before) < 0) return [];
       this.#outvotedAt = null;
       return [{ type: 'agreed' }];
     }
     return [];
   }
 
-  #majorityAt(point: LogPoint, voters: readonly string[]): string | null {
+  #majorityDigestAt(point: LogPoint, voters: readonly string[]): string | null {
     const digests = voters.map((voter) => this.#digestOf(voter, point));
-    const isMost = (digest: string | null): boolean =>
+    const isMajorityDigest = (digest: string | null): boolean =>
       digest !== null && hasMajority(digests, (each) => each === digest);
-    return digests.find(isMost) ?? null;
+    return digests.find(isMajorityDigest) ?? null;
   }
 
-  get #own(): readonly StateDigest[] {
+  get #ownDigests(): readonly StateDigest[] {
     return this.#digests.get(this.#self) ?? [];
   }
 
   #digestOf(host: string, point: LogPoint): string | null {
-    return this.#digests.get(host)?.find((each) => order(each, point) === 0)?.digest ?? null;
+    return (
+      this.#digests.get(host)?.find((each) => compareLogPoints(each, point) === 0)?.digest ?? null
+    );
   }
 }
 
-export function order(a: LogPoint, b: LogPoint): number {
+export function compareLogPoints(a: LogPoint, b: LogPoint): number {
   return a.era - b.era || a.index - b.index;
 }

@@ -13,10 +13,10 @@ import { MEMBERS_MIN, quorumOf } from './quorum.ts';
  */
 export const PBFT_HOSTS_MAX = 64;
 
-const DOMAIN = 'dwcp-hand-over-1';
+const SIGNATURE_DOMAIN = 'dwcp-hand-over-1';
 
 /** The consensus engine and the voters during one era, which is the lifetime of one log. */
-export interface Regime {
+export interface EraConfiguration {
   readonly era: number;
   readonly engine: EngineName;
   readonly voters: readonly string[];
@@ -28,7 +28,7 @@ export interface Regime {
  * The statement that voters sign to end one log and start the next. It names the new engine and
  * voters, and the digest of the final state. See `EraHandOver` in `proto/era.proto`.
  */
-export interface HandOver extends Regime {
+export interface HandOver extends EraConfiguration {
   readonly signers: readonly string[];
   readonly digest: string;
   readonly stateBytes: number;
@@ -61,7 +61,11 @@ export interface Signer {
 export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate {
   const { initialVoters, voters, signers } = handOver;
   const lists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
-  const statement = dwcp.EraHandOver.encode({ ...handOver, ...lists, domain: DOMAIN }).finish();
+  const statement = dwcp.EraHandOver.encode({
+    ...handOver,
+    ...lists,
+    domain: SIGNATURE_DOMAIN,
+  }).finish();
   return { handOver, statement, signatures: [signer.sign(statement)] };
 }
 
@@ -71,18 +75,20 @@ export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate
  * host knows must have signed. Under Raft, the voters may have changed while the host was offline,
  * so it trusts the certificate's own list of signers.
  */
-export function provenPart(
+export function verifyCertificate(
   certificate: EraCertificate,
-  regime: Regime,
+  eraConfiguration: EraConfiguration,
   signer: Signer,
 ): EraCertificate | null {
   const { handOver, statement, signatures } = certificate;
   const isOurs =
-    regime.initialVoters.length === 0 ||
-    regime.initialVoters.join() === handOver.initialVoters.join();
-  const voters = new Set(regime.engine === 'raft' ? handOver.signers : regime.voters);
-  const isForced = handOver.isForced === true && regime.engine === 'raft';
-  if (!isOurs || handOver.era <= regime.era || (voters.size < MEMBERS_MIN && !isForced))
+    eraConfiguration.initialVoters.length === 0 ||
+    eraConfiguration.initialVoters.join() === handOver.initialVoters.join();
+  const voters = new Set(
+    eraConfiguration.engine === 'raft' ? handOver.signers : eraConfiguration.voters,
+  );
+  const isForced = handOver.isForced === true && eraConfiguration.engine === 'raft';
+  if (!isOurs || handOver.era <= eraConfiguration.era || (voters.size < MEMBERS_MIN && !isForced))
     return null;
   const valid = [...new Set(handOver.signers.slice(0, PBFT_HOSTS_MAX))]
     .flatMap((name) => signatures.find(({ voterKey }) => voterKey.nodeId === name) ?? [])
@@ -120,7 +126,7 @@ export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate 
       stateBytes,
       isForced,
     } = dwcp.EraHandOver.decode(statement);
-    if (domain !== DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
+    if (domain !== SIGNATURE_DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
     const handOver: HandOver = { era, engine, initialVoters, voters, signers, digest, stateBytes };
     return { handOver: isForced ? { ...handOver, isForced } : handOver, statement, signatures };
   } catch {

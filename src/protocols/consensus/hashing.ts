@@ -3,35 +3,35 @@
  * data, and later for large data.
  */
 import type { SnapshotDigest } from './application.ts';
-import { joined } from './sessions/table.ts';
+import { concatBytes } from './sessions/table.ts';
 
-export interface Hashed {
+export interface HashedData {
   readonly data: Uint8Array;
   readonly digest: string;
 }
 
-const AT_ONCE_BYTES_MAX = 2 ** 20;
+const SYNC_HASH_BYTES_MAX = 2 ** 20;
 
 export function hashParts(
   digest: SnapshotDigest,
   parts: readonly Uint8Array[],
   done: (digest: string) => void,
 ): void {
-  if (digest.inSlices && sizeOf(parts) > AT_ONCE_BYTES_MAX) digest.inSlices(parts, null, done);
-  else done(digest(parts.length === 1 && parts[0] ? parts[0] : joined(parts)));
+  if (digest.inSlices && sizeOf(parts) > SYNC_HASH_BYTES_MAX) digest.inSlices(parts, null, done);
+  else done(digest(parts.length === 1 && parts[0] ? parts[0] : concatBytes(parts)));
 }
 
 export function joinAndHash(
   digest: SnapshotDigest,
   parts: readonly Uint8Array[],
-  done: (hashed: Hashed) => void,
+  done: (hashed: HashedData) => void,
 ): void {
   const sizeBytes = sizeOf(parts);
-  if (digest.inSlices && sizeBytes > AT_ONCE_BYTES_MAX) {
+  if (digest.inSlices && sizeBytes > SYNC_HASH_BYTES_MAX) {
     const data = new Uint8Array(sizeBytes);
     return digest.inSlices(parts, data, (sum) => done({ data, digest: sum }));
   }
-  const data = joined(parts);
+  const data = concatBytes(parts);
   done({ data, digest: digest(data) });
 }
 

@@ -49,33 +49,36 @@ export const KNOWN_STARTS_MAX = 128;
  * the log. Returns the same object if nothing is new, as while a restarted host replays old
  * entries.
  */
-export function withNews(
+export function updateIntroduction(
   known: Introduction,
   identity: string | null,
   starts: readonly KnownStart[],
 ): Introduction {
-  const newer = starts.filter((start) => isNewer(start, startOf(known, start.host)));
+  const newer = starts.filter((start) => isNewer(start, knownStartOf(known, start.host)));
   if (newer.length === 0 && (identity === null || known.identity !== null)) return known;
-  const kept = known.starts.filter(({ host }) => !newer.some((start) => start.host === host));
+  const retainedStarts = known.starts.filter(
+    ({ host }) => !newer.some((start) => start.host === host),
+  );
   return {
     identity: known.identity ?? identity,
     directoryId: known.directoryId,
-    starts: [...kept, ...newer].slice(-KNOWN_STARTS_MAX),
+    starts: [...retainedStarts, ...newer].slice(-KNOWN_STARTS_MAX),
   };
 }
 
 /** Whether the cluster of `later` came out of that of `earlier`, by forced recoveries. */
-export function succeeds(later: Introduction, earlier: Introduction): boolean {
+export function isSuccessorCluster(later: Introduction, earlier: Introduction): boolean {
   return later.formerIdentities?.includes(earlier.identity ?? '') === true;
 }
 
 /** Whether two clusters came out of one, by separate forced recoveries. Both then have its VMs. */
-export function areSiblings(a: Introduction, b: Introduction): boolean {
-  if (a.identity === b.identity || succeeds(a, b) || succeeds(b, a)) return false;
+export function areSiblingClusters(a: Introduction, b: Introduction): boolean {
+  if (a.identity === b.identity || isSuccessorCluster(a, b) || isSuccessorCluster(b, a))
+    return false;
   return a.formerIdentities?.some((former) => b.formerIdentities?.includes(former)) === true;
 }
 
-export function startOf({ starts }: Introduction, host: string): KnownStart | null {
+export function knownStartOf({ starts }: Introduction, host: string): KnownStart | null {
   return starts.find((start) => start.host === host) ?? null;
 }
 
@@ -85,11 +88,11 @@ export function startOf({ starts }: Introduction, host: string): KnownStart | nu
  */
 export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
   if (a.identity !== null && b.identity !== null) return a.identity !== b.identity;
-  if (livesElsewhere(a, b) || livesElsewhere(b, a)) return true;
+  if (isInOtherCluster(a, b) || isInOtherCluster(b, a)) return true;
   return a.starts.some((start) => {
-    const other = startOf(b, start.host);
-    const isSameSeat = other?.number === start.number && other.era === start.era;
-    return isSameSeat && isOtherDirectory(other, directoryIdOf(start.nonce));
+    const other = knownStartOf(b, start.host);
+    const isSameReplicaIdentity = other?.number === start.number && other.era === start.era;
+    return isSameReplicaIdentity && isOtherDirectory(other, directoryIdOf(start.nonce));
   });
 }
 
@@ -98,9 +101,9 @@ export function areTwoClusters(a: IntroducedHost, b: IntroducedHost): boolean {
  * while `host` may not. In the same cluster, `ahead` would have the longer log and so would know
  * the data directory that `host` uses. If it knows another directory, the two logs differ.
  */
-function livesElsewhere(host: IntroducedHost, ahead: Introduction): boolean {
-  const isAccepted = directoryIdOf(startOf(host, host.host)?.nonce ?? '') === host.directoryId;
-  const known = startOf(ahead, host.host);
+function isInOtherCluster(host: IntroducedHost, ahead: Introduction): boolean {
+  const isAccepted = directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
+  const known = knownStartOf(ahead, host.host);
   return ahead.identity !== null && isAccepted && isOtherDirectory(known, host.directoryId);
 }
 

@@ -7,8 +7,8 @@ import type { HostRepute } from '../../ports/group/group.ts';
 
 const HALF_LIFE_US = 600_000_000;
 /** Suspicions within this interval are assumed to share a cause, and count once. */
-const ONE_CAUSE_US = 1_000_000;
-const FORGOTTEN_BELOW = 0.1;
+const SUSPICION_MERGE_US = 1_000_000;
+const SUSPICION_SCORE_MIN = 0.1;
 
 interface Suspicion {
   readonly score: number;
@@ -31,8 +31,8 @@ export class Reputation {
 
   suspect(host: string, reason: string, nowUs: number): void {
     const last = this.#suspicions.get(host);
-    if (last !== undefined && nowUs - last.atUs < ONE_CAUSE_US) return;
-    this.#suspicions.set(host, { score: faded(last, nowUs) + 1, atUs: nowUs, reason });
+    if (last !== undefined && nowUs - last.atUs < SUSPICION_MERGE_US) return;
+    this.#suspicions.set(host, { score: decayedScore(last, nowUs) + 1, atUs: nowUs, reason });
   }
 
   convict(host: string, offence: string): void {
@@ -42,12 +42,12 @@ export class Reputation {
   /** The hosts that are suspected or convicted, sorted by name. */
   list(nowUs: number): readonly HostRepute[] {
     for (const [host, suspicion] of this.#suspicions) {
-      if (faded(suspicion, nowUs) < FORGOTTEN_BELOW) this.#suspicions.delete(host);
+      if (decayedScore(suspicion, nowUs) < SUSPICION_SCORE_MIN) this.#suspicions.delete(host);
     }
     const hosts = new Set([...this.#suspicions.keys(), ...this.#offences.keys()]);
     return [...hosts].sort().map((host) => {
       const last = this.#suspicions.get(host);
-      const suspicion = Math.round(faded(last, nowUs) * 10) / 10;
+      const suspicion = Math.round(decayedScore(last, nowUs) * 10) / 10;
       const convictedOf = this.#offences.get(host) ?? null;
       const isBad = convictedOf !== null || Math.round(suspicion) >= this.#quarantineAt;
       const isQuarantined = this.#quarantineAt > 0 && isBad;
@@ -56,7 +56,7 @@ export class Reputation {
   }
 }
 
-function faded(suspicion: Suspicion | undefined, nowUs: number): number {
+function decayedScore(suspicion: Suspicion | undefined, nowUs: number): number {
   if (suspicion === undefined) return 0;
   return suspicion.score * 0.5 ** ((nowUs - suspicion.atUs) / HALF_LIFE_US);
 }
@@ -68,9 +68,10 @@ function faded(suspicion: Suspicion | undefined, nowUs: number): number {
 export function reasonToDistrust(
   self: string,
   trust: 'all' | 'none',
-  reputes: readonly HostRepute[],
+  reputations: readonly HostRepute[],
 ): string | null {
-  const liar = reputes.find(({ convictedOf }) => convictedOf !== null);
-  if (liar !== undefined) return `${self} has proof of ${liar.convictedOf} by ${liar.host}`;
+  const convictedHost = reputations.find(({ convictedOf }) => convictedOf !== null);
+  if (convictedHost !== undefined)
+    return `${self} has proof of ${convictedHost.convictedOf} by ${convictedHost.host}`;
   return trust === 'none' ? `${self} has group.trust set to none` : null;
 }

@@ -27,7 +27,7 @@ export interface OwnStart {
 /**
  * This host's identity as a voter: its replica number, and the log and voter set it is valid for.
  */
-export interface OwnSeat {
+export interface ReplicaIdentity {
   readonly number: number;
   readonly era: number;
   readonly engine: EngineName;
@@ -35,7 +35,7 @@ export interface OwnSeat {
 }
 
 /** A peer's report of the latest agent start of this host that it knows about. */
-export interface Witness {
+export interface PeerStartReport {
   readonly peer: string;
   readonly start: KnownStart;
 }
@@ -47,29 +47,31 @@ export type StartVerdict =
    * to a new log, in which this host may have a new replica number or no vote.
    */
   | { readonly type: 'abstain' }
-  | { readonly type: 'halt'; readonly witness: Witness };
+  | { readonly type: 'halt'; readonly startReport: PeerStartReport };
 
 export function startVerdict(
   own: OwnStart,
-  seat: OwnSeat | null,
-  witnesses: readonly Witness[],
+  replicaIdentity: ReplicaIdentity | null,
+  startReports: readonly PeerStartReport[],
 ): StartVerdict {
-  if (seat === null) return { type: 'vote' };
+  if (replicaIdentity === null) return { type: 'vote' };
   // Collect the peers that know of an agent start which this data directory has forgotten. Ignore
   // other replica numbers and older logs: they may refer to an earlier host of this name.
-  const against = witnesses.filter(
-    (witness) =>
-      witness.start.number === seat.number &&
-      witness.start.era >= seat.era &&
-      isForgotten(witness.start, own) &&
-      (seat.engine === 'raft' || countsUnderPbft(witness, own, seat)),
+  const against = startReports.filter(
+    (startReport) =>
+      startReport.start.number === replicaIdentity.number &&
+      startReport.start.era >= replicaIdentity.era &&
+      isStartMissingFromDisk(startReport.start, own) &&
+      (replicaIdentity.engine === 'raft' ||
+        isReportTrustedUnderPbft(startReport, own, replicaIdentity)),
   );
-  const needed = seat.engine === 'raft' ? 1 : weakQuorumOf(seat.voters.length);
+  const needed =
+    replicaIdentity.engine === 'raft' ? 1 : weakQuorumOf(replicaIdentity.voters.length);
   if (against.length < needed) return { type: 'vote' };
-  const witness = against.find(({ start }) => start.era === seat.era);
-  return witness === undefined || against.some(({ start }) => start.era > seat.era)
+  const startReport = against.find(({ start }) => start.era === replicaIdentity.era);
+  return startReport === undefined || against.some(({ start }) => start.era > replicaIdentity.era)
     ? { type: 'abstain' }
-    : { type: 'halt', witness };
+    : { type: 'halt', startReport };
 }
 
 /**
@@ -77,7 +79,7 @@ export function startVerdict(
  * alone are not enough, because a restored backup that is started often enough catches up with the
  * count in the log. So each start's random nonce is compared too.
  */
-function isForgotten(start: KnownStart, own: OwnStart): boolean {
+function isStartMissingFromDisk(start: KnownStart, own: OwnStart): boolean {
   if (start.bootCount > own.bootCount || isOtherDirectory(start, own.directoryId)) return true;
   return own.history.some(
     ({ bootCount, nonce }) => bootCount === start.bootCount && nonce !== start.nonce,
@@ -89,6 +91,10 @@ function isForgotten(start: KnownStart, own: OwnStart): boolean {
  * same data directory. A wiped directory has a new key, so its votes do not count anyway, and the
  * host must keep running so that the voters can accept the new key.
  */
-function countsUnderPbft({ peer, start }: Witness, own: OwnStart, seat: OwnSeat): boolean {
-  return seat.voters.includes(peer) && directoryIdOf(start.nonce) === own.directoryId;
+function isReportTrustedUnderPbft(
+  { peer, start }: PeerStartReport,
+  own: OwnStart,
+  replicaIdentity: ReplicaIdentity,
+): boolean {
+  return replicaIdentity.voters.includes(peer) && directoryIdOf(start.nonce) === own.directoryId;
 }

@@ -15,14 +15,14 @@ import {
   chainFromWire,
   chainToWire,
   type EraCertificate,
+  type EraConfiguration,
   type HandOver,
-  provenPart,
-  type Regime,
   type Signer,
   signHandOver,
+  verifyCertificate,
 } from './hand-over.ts';
 import { quorumOf } from './quorum.ts';
-import { joined } from './sessions/table.ts';
+import { concatBytes } from './sessions/table.ts';
 
 /**
  * The state from which a new log starts: the previous log's final state, and the voters' signed
@@ -36,8 +36,8 @@ export interface InheritedState {
 
 export interface SuccessionOptions {
   readonly self: string;
-  readonly regime: Regime;
-  readonly heritage: InheritedState;
+  readonly eraConfiguration: EraConfiguration;
+  readonly inheritedState: InheritedState;
   readonly signer: Signer;
   readonly digest: (bytes: Uint8Array) => string;
 }
@@ -54,14 +54,14 @@ export type SuccessionInput =
 export type SuccessionEffect =
   | { readonly type: 'send'; readonly peer: string; readonly message: dwcp.IEraMessage }
   | { readonly type: 'setTimer'; readonly atUs: number }
-  /** Start the next log from `heritage`. This is the last effect: all later input is ignored. */
-  | { readonly type: 'enter'; readonly heritage: InheritedState };
+  /** Start the next log from `inheritedState`. This is the last effect: all later input is ignored. */
+  | { readonly type: 'enter'; readonly inheritedState: InheritedState };
 
 interface Peer {
   /** The number of the log (era) that the peer last reported using. */
   era: number;
   /** The peer's signed statement of the current log's final state. Null until one is verified. */
-  word: EraCertificate | null;
+  certificate: EraCertificate | null;
   /**
    * The state download from this peer. Each peer has its own, so that a faulty peer cannot corrupt
    * the data received from another.
@@ -75,7 +75,7 @@ interface Transfer {
   readonly chunks: Uint8Array[];
 }
 
-const AGAIN_US = 500_000;
+const RETRY_INTERVAL_US = 500_000;
 const CHUNK_BYTES = 128 << 10;
 /**
  * The most certificates kept, one per change of engine or PBFT voters. A host that missed more
@@ -88,9 +88,9 @@ const CHAIN_BYTES_MAX = 512 << 10;
 export class Succession {
   readonly #options: SuccessionOptions;
   readonly #peers = new Map<string, Peer>();
-  #ended: { readonly word: EraCertificate; readonly state: Uint8Array } | null = null;
+  #endedEra: { readonly certificate: EraCertificate; readonly state: Uint8Array } | null = null;
   #isOver = false;
-  #isTimed = false;
+  #isTimerSet = false;
   #effects: SuccessionEffect[] = [];
 
   constructor(options: SuccessionOptions) {
@@ -100,55 +100,61 @@ export class Succession {
   step(input: SuccessionInput & { readonly nowUs: number }): readonly SuccessionEffect[] {
     if (this.#isOver) return [];
     this.#effects = [];
-    this.#take(input);
-    const isAhead = [...this.#peers.values()].some(({ era }) => era < this.#options.regime.era);
-    if (!this.#isTimed && !this.#isOver && (isAhead || this.#ended !== null)) {
-      this.#isTimed = true;
-      this.#effects.push({ type: 'setTimer', atUs: input.nowUs + AGAIN_US });
+    this.#handleInput(input);
+    const isAhead = [...this.#peers.values()].some(
+      ({ era }) => era < this.#options.eraConfiguration.era,
+    );
+    if (!this.#isTimerSet && !this.#isOver && (isAhead || this.#endedEra !== null)) {
+      this.#isTimerSet = true;
+      this.#effects.push({ type: 'setTimer', atUs: input.nowUs + RETRY_INTERVAL_US });
     }
     return this.#effects;
   }
 
-  #take(input: SuccessionInput): void {
+  #handleInput(input: SuccessionInput): void {
     switch (input.type) {
       case 'ended':
-        this.#ended = {
-          word: signHandOver(input.handOver, this.#options.signer),
+        this.#endedEra = {
+          certificate: signHandOver(input.handOver, this.#options.signer),
           state: input.state,
         };
-        this.#remindAll();
+        this.#resendToAllPeers();
         return this.#countCertificates();
       case 'forced':
-        return this.#enter([signHandOver(input.handOver, this.#options.signer)], input.state);
+        return this.#enterNextEra(
+          [signHandOver(input.handOver, this.#options.signer)],
+          input.state,
+        );
       case 'message':
-        return this.#hear(input.peer, input.message);
+        return this.#onMessage(input.peer, input.message);
       case 'linkUp':
         this.#peers.delete(input.peer);
-        return this.#remind(input.peer);
+        return this.#resendToPeer(input.peer);
       case 'linkDown':
         return void this.#peers.delete(input.peer);
       case 'timer':
-        this.#isTimed = false;
-        return this.#remindAll();
+        this.#isTimerSet = false;
+        return this.#resendToAllPeers();
     }
   }
 
-  #remindAll(): void {
-    for (const name of this.#peers.keys()) this.#remind(name);
+  #resendToAllPeers(): void {
+    for (const name of this.#peers.keys()) this.#resendToPeer(name);
   }
 
-  #remind(name: string): void {
-    if (this.#peer(name).era < this.#options.regime.era) this.#send(name, { asks: true });
-    if (this.#ended !== null) this.#send(name, { word: certificateToWire(this.#ended.word) });
+  #resendToPeer(name: string): void {
+    if (this.#peer(name).era < this.#options.eraConfiguration.era) this.#send(name, { asks: true });
+    if (this.#endedEra !== null)
+      this.#send(name, { word: certificateToWire(this.#endedEra.certificate) });
   }
 
-  #hear(name: string, message: dwcp.EraMessage): void {
-    const { regime, heritage: inherited } = this.#options;
+  #onMessage(name: string, message: dwcp.EraMessage): void {
+    const { eraConfiguration, inheritedState: inherited } = this.#options;
     const { era, word: certificate, chain, fetch, chunk } = message;
     this.#peer(name).era = era;
     if (message.asks) return this.#send(name, {});
-    if (chain) return this.#takeChain(name, chainFromWire(chain));
-    if (chunk) return this.#takeChunk(name, chunk);
+    if (chain) return this.#onChain(name, chainFromWire(chain));
+    if (chunk) return this.#onChunk(name, chunk);
     if (message.body === 'fetch') {
       const offset = fetch ?? 0;
       const data = inherited.state.subarray(offset, offset + CHUNK_BYTES);
@@ -156,37 +162,43 @@ export class Succession {
     }
     const missed = inherited.chain.filter(({ handOver }) => handOver.era > era);
     if (missed.length > 0) return this.#send(name, { chain: chainToWire(missed) });
-    if (certificate && era === regime.era)
-      this.#takeCertificate(name, certificateFromWire(certificate));
+    if (certificate && era === eraConfiguration.era)
+      this.#onCertificate(name, certificateFromWire(certificate));
   }
 
-  #takeCertificate(name: string, certificate: EraCertificate | null): void {
+  #onCertificate(name: string, certificate: EraCertificate | null): void {
     const peer = this.#peer(name);
     const signature = certificate?.signatures[0];
-    if (peer.word !== null || certificate === null || signature?.voterKey.nodeId !== name) return;
+    if (peer.certificate !== null || certificate === null || signature?.voterKey.nodeId !== name)
+      return;
     if (!this.#options.signer.isSigned(certificate.statement, signature)) return;
-    peer.word = { ...certificate, signatures: [signature] };
+    peer.certificate = { ...certificate, signatures: [signature] };
     this.#countCertificates();
   }
 
   #countCertificates(): void {
-    if (this.#ended === null) return;
-    const { word: own, state } = this.#ended;
+    if (this.#endedEra === null) return;
+    const { certificate: own, state } = this.#endedEra;
     const { signers } = own.handOver;
     const signatures = signers.flatMap((name) => {
-      const certificate = name === this.#options.self ? own : this.#peers.get(name)?.word;
+      const certificate = name === this.#options.self ? own : this.#peers.get(name)?.certificate;
       return certificate && isEqual(certificate.statement, own.statement)
         ? certificate.signatures
         : [];
     });
-    if (signatures.length >= quorumOf(signers.length)) this.#enter([{ ...own, signatures }], state);
+    if (signatures.length >= quorumOf(signers.length))
+      this.#enterNextEra([{ ...own, signatures }], state);
   }
 
-  #takeChain(name: string, offered: readonly EraCertificate[]): void {
-    const { regime, signer } = this.#options;
+  #onChain(name: string, offered: readonly EraCertificate[]): void {
+    const { eraConfiguration, signer } = this.#options;
     const chain: EraCertificate[] = [];
     for (const certificate of offered.slice(-CHAIN_MAX)) {
-      const proven = provenPart(certificate, chain.at(-1)?.handOver ?? regime, signer);
+      const proven = verifyCertificate(
+        certificate,
+        chain.at(-1)?.handOver ?? eraConfiguration,
+        signer,
+      );
       if (proven !== null) chain.push(proven);
     }
     const peer = this.#peer(name);
@@ -196,7 +208,7 @@ export class Succession {
     this.#send(name, { fetch: peer.transfer.chunks.length * CHUNK_BYTES });
   }
 
-  #takeChunk(name: string, { offset, data }: dwcp.IEraChunk): void {
+  #onChunk(name: string, { offset, data }: dwcp.IEraChunk): void {
     const peer = this.#peer(name);
     if (peer.transfer === null || !data || data.length > CHUNK_BYTES) return;
     const { chain, handOver, chunks } = peer.transfer;
@@ -204,28 +216,32 @@ export class Succession {
     const fetch = chunks.push(data) * CHUNK_BYTES;
     if (fetch < handOver.stateBytes) return this.#send(name, { fetch });
     peer.transfer = null;
-    const state = joined(chunks);
-    if (this.#options.digest(state) === handOver.digest) this.#enter(chain, state);
+    const state = concatBytes(chunks);
+    if (this.#options.digest(state) === handOver.digest) this.#enterNextEra(chain, state);
   }
 
-  #enter(certificates: readonly EraCertificate[], state: Uint8Array): void {
+  #enterNextEra(certificates: readonly EraCertificate[], state: Uint8Array): void {
     this.#isOver = true;
-    const chain = [...this.#options.heritage.chain, ...certificates].slice(-CHAIN_MAX);
+    const chain = [...this.#options.inheritedState.chain, ...certificates].slice(-CHAIN_MAX);
     while (
       chain.length > 1 &&
       dwcp.EraChain.encode(chainToWire(chain)).finish().length > CHAIN_BYTES_MAX
     )
       chain.shift();
-    this.#effects.push({ type: 'enter', heritage: { chain, state } });
+    this.#effects.push({ type: 'enter', inheritedState: { chain, state } });
   }
 
   #peer(name: string): Peer {
-    const peer = this.#peers.get(name) ?? { era: 1, word: null, transfer: null };
+    const peer = this.#peers.get(name) ?? { era: 1, certificate: null, transfer: null };
     this.#peers.set(name, peer);
     return peer;
   }
 
   #send(peer: string, body: Omit<dwcp.IEraMessage, 'era'>): void {
-    this.#effects.push({ type: 'send', peer, message: { ...body, era: this.#options.regime.era } });
+    this.#effects.push({
+      type: 'send',
+      peer,
+      message: { ...body, era: this.#options.eraConfiguration.era },
+    });
   }
 }

@@ -22,15 +22,15 @@ export class CausalContext {
   }
 
   has([replica, count]: Dot): boolean {
-    return this.#of(replica).some(([, first, last]) => first <= count && count <= last);
+    return this.#rangesOf(replica).some(([, first, last]) => first <= count && count <= last);
   }
 
-  lastOf(replica: string): number {
-    return this.#of(replica).at(-1)?.[2] ?? 0;
+  lastCountOf(replica: string): number {
+    return this.#rangesOf(replica).at(-1)?.[2] ?? 0;
   }
 
   add([replica, first, last]: DotRange): void {
-    const known = this.#of(replica);
+    const known = this.#rangesOf(replica);
     const before = known.filter(([, , end]) => end < first - 1);
     const after = known.filter(([, start]) => start > last + 1);
     const touched = known.slice(before.length, known.length - after.length);
@@ -44,10 +44,10 @@ export class CausalContext {
 
   /** The ranges in canonical order, so that equal contexts give equal lists. */
   ranges(): readonly DotRange[] {
-    return [...this.#ranges.keys()].sort().flatMap((replica) => this.#of(replica));
+    return [...this.#ranges.keys()].sort().flatMap((replica) => this.#rangesOf(replica));
   }
 
-  #of(replica: string): readonly DotRange[] {
+  #rangesOf(replica: string): readonly DotRange[] {
     return this.#ranges.get(replica) ?? [];
   }
 }

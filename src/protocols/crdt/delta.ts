@@ -42,11 +42,11 @@ const DEPTH_MAX = 64;
  * Returns a frozen copy with sorted keys, so that equal values serialize identically and callers
  * cannot mutate a replica's state.
  */
-export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
+export function canonicalCopy<T>(value: T, depthLeft: number = DEPTH_MAX): T {
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return value;
   // Adding zero turns -0, which JSON does not have, into 0.
   if (typeof value === 'number' && Number.isFinite(value)) return (value + 0) as T;
-  const inner = (each: unknown): unknown => canonical(each, depthLeft - 1);
+  const inner = (each: unknown): unknown => canonicalCopy(each, depthLeft - 1);
   if (depthLeft > 0 && Array.isArray(value)) return Object.freeze(Array.from(value, inner)) as T;
   if (depthLeft > 0 && Object.prototype.toString.call(value) === '[object Object]') {
     const fields = Object.entries(value as object).sort(([a], [b]) => (a < b ? -1 : 1));
@@ -62,12 +62,13 @@ export function canonical<T>(value: T, depthLeft: number = DEPTH_MAX): T {
 }
 
 /** Throws `ERR_DWCP_PROTOCOL` for anything but a delta. */
-export function acceptDelta(said: unknown): Delta {
+export function validateDelta(input: unknown): Delta {
   let cause: unknown;
   try {
-    const delta = canonical(said as Delta);
-    const seen = delta.seen.every(isRange) ? new CausalContext(delta.seen) : null;
-    if (seen && delta.entries.every((entry) => isEntry(entry) && seen.has(entry.dot))) return delta;
+    const delta = canonicalCopy(input as Delta);
+    const seenContext = delta.seen.every(isRange) ? new CausalContext(delta.seen) : null;
+    if (seenContext && delta.entries.every((entry) => isEntry(entry) && seenContext.has(entry.dot)))
+      return delta;
   } catch (error) {
     cause = error;
   }

@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../../util/errors.ts';
 import { CausalContext, compareDots, type Dot } from './causal-context.ts';
-import { type Content, canonical, type Delta, type Entry } from './delta.ts';
+import { type Content, canonicalCopy, type Delta, type Entry } from './delta.ts';
 
 export class DotStore {
   readonly id: string;
@@ -18,7 +18,7 @@ export class DotStore {
   }
 
   get nextDot(): Dot {
-    return [this.id, this.#seen.lastOf(this.id) + 1];
+    return [this.id, this.#seen.lastCountOf(this.id) + 1];
   }
 
   /** The entries at `path` and below it, sorted by write id (replica, then counter). */
@@ -55,10 +55,10 @@ export class DotStore {
   }
 
   #change(entries: readonly Entry[], replaced: readonly Entry[]): Delta {
-    const seen = new CausalContext(
+    const seenContext = new CausalContext(
       [...entries, ...replaced].map(({ dot: [id, count] }) => [id, count, count]),
     );
-    const delta = canonical({ entries, seen: seen.ranges() });
+    const delta = canonicalCopy({ entries, seen: seenContext.ranges() });
     this.#join(delta);
     return delta;
   }
@@ -67,16 +67,16 @@ export class DotStore {
    * The CRDT join. A write that only one side holds survives, unless the other has seen and removed
    * it.
    */
-  #join({ entries, seen }: Delta): boolean {
-    const seenThere = new CausalContext(seen);
-    const heldThere = new Map(entries.map((entry) => [entry.dot.join(), entry]));
+  #join({ entries, seen: seenContext }: Delta): boolean {
+    const remoteContext = new CausalContext(seenContext);
+    const remoteEntries = new Map(entries.map((entry) => [entry.dot.join(), entry]));
     const removed = [...this.#entries].filter(
-      ({ dot }) => seenThere.has(dot) && !heldThere.has(dot.join()),
+      ({ dot }) => remoteContext.has(dot) && !remoteEntries.has(dot.join()),
     );
-    const added = [...heldThere.values()].filter(({ dot }) => !this.#seen.has(dot));
+    const added = [...remoteEntries.values()].filter(({ dot }) => !this.#seen.has(dot));
     for (const entry of removed) this.#entries.delete(entry);
     for (const entry of added) this.#entries.add(entry);
-    for (const range of seen) this.#seen.add(range);
+    for (const range of seenContext) this.#seen.add(range);
     return removed.length + added.length > 0;
   }
 }

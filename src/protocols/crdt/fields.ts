@@ -3,7 +3,7 @@
  * value that is not JSON is rejected with `ERR_DWCP_USAGE`, and nothing changes.
  */
 import { DwcpError } from '../../util/errors.ts';
-import { canonical, type Delta, type Entry, type Json } from './delta.ts';
+import { canonicalCopy, type Delta, type Entry, type Json } from './delta.ts';
 import type { DotStore } from './dot-store.ts';
 import { comparePositions, positionBetween } from './position.ts';
 
@@ -54,7 +54,7 @@ export class Counter extends Field {
 export class OrSet<T extends Json = Json> extends Field {
   /** The order is the same on all replicas that have seen the same writes. */
   get values(): readonly T[] {
-    return distinct(this.entries('set')) as T[];
+    return distinctValues(this.entries('set')) as T[];
   }
 
   has(element: T): boolean {
@@ -70,7 +70,7 @@ export class OrSet<T extends Json = Json> extends Field {
   }
 
   #entriesOf(element: T): readonly Entry[] {
-    const text = JSON.stringify(canonical(element));
+    const text = JSON.stringify(canonicalCopy(element));
     return this.entries('set').filter(({ value }) => JSON.stringify(value) === text);
   }
 }
@@ -85,7 +85,7 @@ export class Register<T extends Json = Json> extends Field {
    * the next write resolves.
    */
   get values(): readonly T[] {
-    return distinct(this.entries('register')) as T[];
+    return distinctValues(this.entries('register')) as T[];
   }
 
   /**
@@ -115,7 +115,8 @@ export class List<T extends Json = Json> extends Field {
   /** Throws `ERR_DWCP_USAGE` unless `index` is between 0 and the length, inclusive. */
   insert(index: number, value: T): Delta {
     const items = this.#items();
-    if (index !== items.length && items[index] === undefined) throw outside(index, items.length);
+    if (index !== items.length && items[index] === undefined)
+      throw indexOutOfRangeError(index, items.length);
     const [before, after] = [items[index - 1]?.position ?? [], items[index]?.position ?? []];
     const position = positionBetween(before, after, this.store.nextDot);
     return this.store.write(this.path, { kind: 'list', value, position }, []);
@@ -129,7 +130,7 @@ export class List<T extends Json = Json> extends Field {
   delete(index: number): Delta {
     const items = this.#items();
     const item = items[index];
-    if (item === undefined) throw outside(index, items.length);
+    if (item === undefined) throw indexOutOfRangeError(index, items.length);
     return this.store.remove([item]);
   }
 
@@ -138,11 +139,11 @@ export class List<T extends Json = Json> extends Field {
   }
 }
 
-function distinct(entries: readonly Entry[]): Json[] {
+function distinctValues(entries: readonly Entry[]): Json[] {
   return [...new Map(entries.map(({ value }) => [JSON.stringify(value), value])).values()];
 }
 
-function outside(index: number, length: number): DwcpError {
+function indexOutOfRangeError(index: number, length: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_USAGE',
     `invalid position in a replicated list: a list of ${length} items has no index ${index}`,

@@ -1,5 +1,5 @@
 /** Maps of replicated data types, and the replica that is the outermost map. */
-import { acceptDelta, type Delta, type Json } from './delta.ts';
+import { type Delta, type Json, validateDelta } from './delta.ts';
 import { Counter, Field, List, OrSet, Register } from './fields.ts';
 
 /**
@@ -55,7 +55,7 @@ export class Replica extends OrMap {
    * not make.
    */
   merge(delta: Delta): boolean {
-    return this.store.merge(acceptDelta(delta));
+    return this.store.merge(validateDelta(delta));
   }
 
   /**

@@ -13,7 +13,7 @@ import { assert } from '../../util/assert.ts';
 import { Phases, type Transitions } from '../phases.ts';
 
 /** The share of its time to live for which a holder trusts a lease. The rest is the margin. */
-const TRUSTED_SHARE = 0.9;
+const TRUSTED_TTL_FRACTION = 0.9;
 const RENEWALS_PER_TTL = 3;
 /** How long the callback may clean up before the lease is released anyway. */
 export const CLEAN_UP_US = 500_000;
@@ -21,7 +21,7 @@ const RETRY_US = 100_000;
 const BACK_OFF_MIN_US = 1_000_000;
 const BACK_OFF_MAX_US = 30_000_000;
 /** After a term of this length, earlier failures of the callback no longer count. */
-const STABLE_US = 60_000_000;
+const BACK_OFF_RESET_US = 60_000_000;
 
 export type CandidacyEvent =
   /** Time has passed, or the log has changed. */
@@ -76,10 +76,10 @@ export class Candidacy {
   readonly #phase = new Phases<Phase>('a candidacy', TRANSITIONS, 'waiting');
   #effects: CandidacyEffect[] = [];
   /** The latest revision of the lease, and when this host first saw it. */
-  #seen = { revision: 0, sinceUs: 0 };
+  #observedLease = { revision: 0, sinceUs: 0 };
   #term = { token: 0, beganUs: 0, untilUs: 0 };
   /** The change whose answer is awaited. */
-  #proposed: LeaseChange | null = null;
+  #pendingChange: LeaseChange | null = null;
   /** The earliest time for this phase's next proposal. */
   #dueUs = 0;
   #backOff = { untilUs: 0, nextUs: BACK_OFF_MIN_US };
@@ -106,18 +106,25 @@ export class Candidacy {
     this.#effects = [];
     this.#wakeUs = null;
     const revision = input.lease?.revision ?? 0;
-    if (revision !== this.#seen.revision) this.#seen = { revision, sinceUs: input.nowUs };
-    if (input.type === 'answered' && input.change === this.#proposed) this.#answered(input);
-    if (input.type === 'returned') this.#returned(input);
+    if (revision !== this.#observedLease.revision)
+      this.#observedLease = { revision, sinceUs: input.nowUs };
+    if (input.type === 'answered' && input.change === this.#pendingChange)
+      this.#onProposalAnswer(input);
+    if (input.type === 'returned') this.#onCallbackReturned(input);
     if (input.type === 'withdraw') this.#withdraw();
-    if (this.#phase.is('holding')) this.#hold(input);
-    if (this.#phase.is('resigning')) this.#release(input);
-    if (this.#phase.is('waiting')) this.#wait(input);
+    if (this.#phase.is('holding')) this.#stepHolding(input);
+    if (this.#phase.is('resigning')) this.#stepReleasing(input);
+    if (this.#phase.is('waiting')) this.#stepWaiting(input);
     return this.#effects;
   }
 
-  #answered({ isApplied, sentUs, nowUs, lease }: CandidacyInput & { type: 'answered' }): void {
-    this.#proposed = null;
+  #onProposalAnswer({
+    isApplied,
+    sentUs,
+    nowUs,
+    lease,
+  }: CandidacyInput & { type: 'answered' }): void {
+    this.#pendingChange = null;
     if (!isApplied) {
       this.#dueUs = nowUs + RETRY_US;
       if (this.#phase.is('acquiring')) this.#phase.enter('waiting');
@@ -125,7 +132,7 @@ export class Candidacy {
     }
     assert(lease !== null, 'an applied change is in the log');
     this.#dueUs = sentUs + Math.floor(this.#ttlUs / RENEWALS_PER_TTL);
-    const untilUs = sentUs + Math.floor(this.#ttlUs * TRUSTED_SHARE);
+    const untilUs = sentUs + Math.floor(this.#ttlUs * TRUSTED_TTL_FRACTION);
     if (this.#phase.is('holding')) {
       this.#term.untilUs = untilUs;
     } else if (nowUs >= untilUs) {
@@ -140,11 +147,12 @@ export class Candidacy {
     }
   }
 
-  #returned({ hasFailed, nowUs }: CandidacyInput & { type: 'returned' }): void {
+  #onCallbackReturned({ hasFailed, nowUs }: CandidacyInput & { type: 'returned' }): void {
     assert(this.#isCallbackRunning, 'only a running callback returns');
     this.#isCallbackRunning = false;
     if (!hasFailed) return;
-    const delayUs = nowUs - this.#term.beganUs < STABLE_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
+    const delayUs =
+      nowUs - this.#term.beganUs < BACK_OFF_RESET_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
     this.#backOff = { untilUs: nowUs + delayUs, nextUs: Math.min(2 * delayUs, BACK_OFF_MAX_US) };
     if (this.#phase.is('holding')) this.#resign('failed', nowUs);
   }
@@ -152,29 +160,29 @@ export class Candidacy {
   #withdraw(): void {
     this.#isWithdrawn = true;
     if (!this.#phase.is('acquiring')) return;
-    this.#proposed = null;
+    this.#pendingChange = null;
     this.#phase.enter('resigning');
   }
 
-  #hold({ nowUs, lease }: CandidacyInput): void {
+  #stepHolding({ nowUs, lease }: CandidacyInput): void {
     const { host, name } = this.#options;
     const { token, untilUs } = this.#term;
     if (this.#isWithdrawn) return this.#resign('withdrawn', nowUs);
     if (lease?.host !== host || lease.token !== token) return this.#resign('deposed', nowUs);
     if (nowUs >= untilUs) return this.#resign('expired', nowUs);
-    const mayRenew = this.#proposed === null && nowUs >= this.#dueUs;
+    const mayRenew = this.#pendingChange === null && nowUs >= this.#dueUs;
     if (mayRenew) this.#propose({ type: 'renew', name, token });
-    this.#wakeUs = this.#proposed === null ? Math.min(this.#dueUs, untilUs) : untilUs;
+    this.#wakeUs = this.#pendingChange === null ? Math.min(this.#dueUs, untilUs) : untilUs;
   }
 
   #resign(why: TermEnd, nowUs: number): void {
-    this.#proposed = null;
+    this.#pendingChange = null;
     this.#dueUs = nowUs + CLEAN_UP_US;
     this.#phase.enter('resigning');
     this.#effects.push({ type: 'abort', why });
   }
 
-  #release({ nowUs }: CandidacyInput): void {
+  #stepReleasing({ nowUs }: CandidacyInput): void {
     if (this.#isCallbackRunning && nowUs < this.#dueUs) {
       this.#wakeUs = this.#dueUs;
       return;
@@ -184,7 +192,7 @@ export class Candidacy {
     this.#phase.enter('waiting');
   }
 
-  #wait({ nowUs, lease }: CandidacyInput): void {
+  #stepWaiting({ nowUs, lease }: CandidacyInput): void {
     if (this.#isCallbackRunning) return;
     if (this.#isWithdrawn) {
       this.#phase.enter('ended');
@@ -194,18 +202,18 @@ export class Candidacy {
     const { host, name, ttlMs } = this.#options;
     // This host knows that it has no term, so it need not wait for a lease in its own name.
     const isFree = lease === null || lease.host === host;
-    const expiresUs = isFree ? 0 : this.#seen.sinceUs + lease.ttlMs * 1000;
+    const expiresUs = isFree ? 0 : this.#observedLease.sinceUs + lease.ttlMs * 1000;
     const atUs = Math.max(expiresUs, this.#dueUs, this.#backOff.untilUs);
     if (nowUs < atUs) {
       this.#wakeUs = atUs;
       return;
     }
     this.#phase.enter('acquiring');
-    this.#propose({ type: 'acquire', name, ttlMs, ifRevision: this.#seen.revision });
+    this.#propose({ type: 'acquire', name, ttlMs, ifRevision: this.#observedLease.revision });
   }
 
   #propose(change: LeaseChange): void {
-    this.#proposed = change;
+    this.#pendingChange = change;
     this.#effects.push({ type: 'propose', change });
   }
 }

@@ -6,20 +6,20 @@ import type { Interval } from '../../ports/placement.ts';
 
 const SCORES_MAX = 200;
 /** The learning rate for the interval's width. A higher rate makes intervals uselessly wide. */
-const PACE = 0.02;
+const LEARNING_RATE = 0.02;
 
-export class Confidence {
+export class ConfidenceEstimator {
   /** The target fraction of actual values that fall outside the interval. */
-  readonly #missed: number;
+  readonly #targetMissRate: number;
   /** Errors as |ln(actual / forecast)|, oldest first. `#sorted` has the same values in order. */
   readonly #scores: number[] = [];
   readonly #sorted: number[] = [];
   #level: number;
 
   /** `wanted` is the target coverage, such as 0.9. */
-  constructor(wanted: number) {
-    this.#missed = 1 - wanted;
-    this.#level = this.#missed;
+  constructor(targetConfidence: number) {
+    this.#targetMissRate = 1 - targetConfidence;
+    this.#level = this.#targetMissRate;
   }
 
   /**
@@ -34,14 +34,15 @@ export class Confidence {
   }
 
   /** Records the outcome of a forecast. */
-  learn(forecast: number, actual: number): void {
+  recordOutcome(forecast: number, actual: number): void {
     const score = Math.abs(Math.log(actual / forecast));
     const width = this.#width();
-    if (width !== null) this.#level += PACE * (this.#missed - (score > width ? 1 : 0));
+    if (width !== null)
+      this.#level += LEARNING_RATE * (this.#targetMissRate - (score > width ? 1 : 0));
     this.#scores.push(score);
-    this.#sorted.splice(placeOf(score, this.#sorted), 0, score);
+    this.#sorted.splice(lowerBoundIndex(score, this.#sorted), 0, score);
     if (this.#scores.length <= SCORES_MAX) return;
-    this.#sorted.splice(placeOf(this.#scores.shift() as number, this.#sorted), 1);
+    this.#sorted.splice(lowerBoundIndex(this.#scores.shift() as number, this.#sorted), 1);
   }
 
   /**
@@ -50,14 +51,14 @@ export class Confidence {
    */
   #width(): number | null {
     const count = this.#sorted.length;
-    if (Math.ceil((1 - this.#missed) * (count + 1)) > count) return null;
+    if (Math.ceil((1 - this.#targetMissRate) * (count + 1)) > count) return null;
     const rank = Math.ceil((1 - this.#level) * (count + 1));
     return this.#sorted[Math.min(count, Math.max(1, rank)) - 1] ?? null;
   }
 }
 
 /** The index of the first entry that is at least `score`. */
-function placeOf(score: number, sorted: readonly number[]): number {
+function lowerBoundIndex(score: number, sorted: readonly number[]): number {
   let [low, high] = [0, sorted.length];
   while (low < high) {
     const middle = (low + high) >> 1;

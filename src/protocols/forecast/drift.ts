@@ -4,8 +4,8 @@
  */
 
 /** How many consecutive outliers count as a lasting change. */
-const RUN = 3;
-const FACTOR = 1.5;
+const OUTLIER_RUN_LENGTH = 3;
+const OUTLIER_FACTOR = 1.5;
 /**
  * Bounds on the number of earlier samples to compare with: two to five minutes, at one sample per
  * five seconds.
@@ -13,7 +13,7 @@ const FACTOR = 1.5;
 const SAMPLES_MIN = 24;
 const SAMPLES_MAX = 60;
 
-export class Drift {
+export class DriftDetector {
   #samples: readonly number[] = [];
 
   /**
@@ -22,7 +22,10 @@ export class Drift {
    */
   add(value: number): readonly number[] | null {
     this.#samples = [...this.#samples.slice(1 - SAMPLES_MAX), value];
-    const [before, run] = [this.#samples.slice(0, -RUN), this.#samples.slice(-RUN)];
+    const [before, run] = [
+      this.#samples.slice(0, -OUTLIER_RUN_LENGTH),
+      this.#samples.slice(-OUTLIER_RUN_LENGTH),
+    ];
     if (before.length < SAMPLES_MIN || !(isFarBelow(run, before) || isFarBelow(before, run)))
       return null;
     this.#samples = run;
@@ -31,5 +34,5 @@ export class Drift {
 }
 
 function isFarBelow(low: readonly number[], high: readonly number[]): boolean {
-  return Math.max(...low) * FACTOR < Math.min(...high);
+  return Math.max(...low) * OUTLIER_FACTOR < Math.min(...high);
 }

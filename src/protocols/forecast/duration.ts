@@ -5,36 +5,44 @@
  */
 import type { Interval } from '../../ports/placement.ts';
 
-export interface MoveToCome {
+export interface MigrationForecastInput {
   /** The bytes to send in the first round. */
   readonly bytes: number;
   readonly bytesPerSec: number;
   /** How many distinct bytes the guest dirties within `seconds`. */
-  readonly dirtied: (seconds: number) => number;
+  readonly dirtiedBytesAfter: (seconds: number) => number;
   readonly maxDowntimeMs: number;
 }
 
 const ROUNDS_MAX = 40;
 
 /** The total time in milliseconds, including downtime. Null if pre-copy would not converge. */
-export function moveMs({ bytes, bytesPerSec, dirtied, maxDowntimeMs }: MoveToCome): number | null {
+export function estimateMigrationMs({
+  bytes,
+  bytesPerSec,
+  dirtiedBytesAfter,
+  maxDowntimeMs,
+}: MigrationForecastInput): number | null {
   if (bytesPerSec <= 0) return null;
-  let left = bytes;
+  let remainingBytes = bytes;
   let seconds = 0;
   for (let round = 0; round < ROUNDS_MAX; round += 1) {
-    const lasts = left / bytesPerSec;
-    seconds += lasts;
+    const roundSeconds = remainingBytes / bytesPerSec;
+    seconds += roundSeconds;
     // A round this short fits within the allowed downtime, so it is the last one.
-    if (lasts * 1000 <= maxDowntimeMs) return seconds * 1000;
-    const next = dirtied(lasts);
-    if (next >= left && next > (maxDowntimeMs / 1000) * bytesPerSec) return null;
-    left = next;
+    if (roundSeconds * 1000 <= maxDowntimeMs) return seconds * 1000;
+    const next = dirtiedBytesAfter(roundSeconds);
+    if (next >= remainingBytes && next > (maxDowntimeMs / 1000) * bytesPerSec) return null;
+    remainingBytes = next;
   }
   return null;
 }
 
 /** The dirtied bytes of a guest that writes at a steady rate, capped at its memory size. */
-export function evenly(dirtyBytesPerSec: number, memoryBytes: number): MoveToCome['dirtied'] {
+export function steadyDirtyModel(
+  dirtyBytesPerSec: number,
+  memoryBytes: number,
+): MigrationForecastInput['dirtiedBytesAfter'] {
   return (seconds) => Math.min(memoryBytes, dirtyBytesPerSec * seconds);
 }
 

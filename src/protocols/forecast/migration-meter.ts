@@ -31,25 +31,25 @@ const PAGE_BYTES = 4096;
  * shorter second one. If the first rate is below this fraction of the second, the memory dirtied in
  * the first round is taken as the guest's write working set.
  */
-const HOT_SHARE = 0.7;
+const HOT_SET_RATIO = 0.7;
 /**
  * A migration must send at least this many bytes to give a usable link rate. A smaller transfer
  * would measure latency and buffers rather than bandwidth.
  */
 const RATE_BYTES_MIN = 4 * 2 ** 20;
 /** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
-const LIMIT_SHARE = 0.8;
+const RATE_LIMITED_FRACTION = 0.8;
 
 export class MigrationMeter {
   readonly #begunUs: number;
   #last: MigrationSample;
   #copyingUs = 0;
-  #leastLimit = Number.POSITIVE_INFINITY;
+  #lowestBandwidthLimit = Number.POSITIVE_INFINITY;
   #firstRound: { readonly rate: number; readonly seconds: number } | null = null;
   /**
    * The guest's dirty rate in the second pre-copy round. Later rounds are too short to measure it.
    */
-  #laterRate = 0;
+  #secondRoundDirtyRate = 0;
 
   constructor(first: MigrationSample) {
     this.#begunUs = first.nowUs;
@@ -59,11 +59,12 @@ export class MigrationMeter {
   add(sample: MigrationSample): void {
     const { nowUs, dirtyBytesPerSec: rate, maxBandwidth } = sample;
     if (this.#last.isCopying) this.#copyingUs += nowUs - this.#last.nowUs;
-    if (maxBandwidth > 0) this.#leastLimit = Math.min(this.#leastLimit, maxBandwidth);
+    if (maxBandwidth > 0)
+      this.#lowestBandwidthLimit = Math.min(this.#lowestBandwidthLimit, maxBandwidth);
     this.#last = sample;
     if (rate === 0) return;
     this.#firstRound ??= { rate, seconds: this.#copyingUs / 1e6 };
-    if (rate !== this.#firstRound.rate) this.#laterRate ||= rate;
+    if (rate !== this.#firstRound.rate) this.#secondRoundDirtyRate ||= rate;
   }
 
   /**
@@ -75,11 +76,11 @@ export class MigrationMeter {
     const { duplicatePages, deltaPages, compressedPages, rawPages } = this.#last;
     const sentBytes = (duplicatePages + deltaPages + compressedPages + rawPages) * PAGE_BYTES;
     const { rate, seconds } = this.#firstRound ?? { rate: 0, seconds: 0 };
-    const hasHotSet = rate < HOT_SHARE * this.#laterRate;
+    const hasHotSet = rate < HOT_SET_RATIO * this.#secondRoundDirtyRate;
     return {
       filledBytes: Math.max(0, totalBytes - zeroPages * PAGE_BYTES),
       codecGain: Math.max(1, sentBytes / Math.max(1, wireBytes)),
-      dirtyBytesPerSec: hasHotSet ? this.#laterRate : rate,
+      dirtyBytesPerSec: hasHotSet ? this.#secondRoundDirtyRate : rate,
       hotBytes: hasHotSet ? rate * seconds : totalBytes,
       fixedMs: (nowUs - this.#begunUs - this.#copyingUs) / 1000,
     };
@@ -90,6 +91,6 @@ export class MigrationMeter {
     const { wireBytes } = this.#last;
     if (wireBytes < RATE_BYTES_MIN || this.#copyingUs === 0) return null;
     const rate = (wireBytes / this.#copyingUs) * 1e6;
-    return rate < LIMIT_SHARE * this.#leastLimit ? rate : null;
+    return rate < RATE_LIMITED_FRACTION * this.#lowestBandwidthLimit ? rate : null;
   }
 }

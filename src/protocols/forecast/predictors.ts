@@ -53,9 +53,10 @@ export class Ar1 implements Predictor {
     if (last === undefined) return null;
     if (this.#values.length < AR_SAMPLES_MIN) return last;
     const mean = this.#values.reduce((sum, value) => sum + value, 0) / this.#values.length;
-    const held = correlation(this.#values, mean);
+    const autocorrelation = correlation(this.#values, mean);
     let share = 0;
-    for (let step = 1, power = held; step <= steps; step += 1, power *= held) share += power;
+    for (let step = 1, power = autocorrelation; step <= steps; step += 1, power *= autocorrelation)
+      share += power;
     return mean + ((last - mean) * share) / steps;
   }
 }

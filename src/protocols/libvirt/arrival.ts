@@ -36,14 +36,14 @@ const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
 
 /** A job that lasts for this many waits is not being finished by an earlier call. */
 const JOB_WAITS_MAX = 100;
-const FINISHES_MAX = 3;
+const FINISH_ATTEMPTS_MAX = 3;
 
 export class DomainArrival implements Machine<Input, Effect> {
   readonly #phases = new Phases<ArrivalOperation | 'start'>('an arrival', TRANSITIONS, 'start');
   readonly #vm: string;
   readonly #wasFinishing: boolean;
   #jobWaits = 0;
-  #finishes = 0;
+  #finishAttempts = 0;
   #refusal: DwcpError | null = null;
 
   /** `wasFinishing`: an earlier agent may have sent Finish. */
@@ -54,49 +54,53 @@ export class DomainArrival implements Machine<Input, Effect> {
 
   step(input: Input): readonly Effect[] {
     if (input.type === 'start') return [this.#begin()];
-    return input.type === 'answer' ? [this.#after(input.tag, input.outcome)] : [];
+    return input.type === 'answer' ? [this.#onOperationDone(input.tag, input.outcome)] : [];
   }
 
   #begin(): Effect {
-    return this.#do(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
+    return this.#startOperation(this.#wasFinishing ? 'lookForJob' : 'noteFinishing');
   }
 
-  #after(operation: ArrivalOperation, outcome: Outcome<unknown>): Effect {
+  #onOperationDone(operation: ArrivalOperation, outcome: Outcome<unknown>): Effect {
     switch (operation) {
       case 'noteFinishing':
         return outcome.ok ? this.#finish() : { type: 'done', outcome: failed(outcome.error) };
       case 'finish':
         if (!outcome.ok) this.#refusal = outcome.error;
-        return this.#do(outcome.ok ? 'settle' : 'lookForJob');
+        return this.#startOperation(outcome.ok ? 'settle' : 'lookForJob');
       case 'lookForJob':
-        if (!outcome.ok) return this.#do('wait');
-        return outcome.value === true ? this.#jobLasts() : this.#do('readState');
+        if (!outcome.ok) return this.#startOperation('wait');
+        return outcome.value === true
+          ? this.#onJobStillActive()
+          : this.#startOperation('readState');
       case 'readState': {
         const isActive = outcome.ok && (outcome.value as DomainState).state !== 'off';
-        return this.#do(isActive ? 'settle' : 'wait');
+        return this.#startOperation(isActive ? 'settle' : 'wait');
       }
       case 'wait':
-        return outcome.ok ? this.#do('lookForJob') : this.#unknown(outcome.error);
+        return outcome.ok
+          ? this.#startOperation('lookForJob')
+          : this.#failWithUnknownOutcome(outcome.error);
       case 'settle':
         // The VM has arrived even if it is not defined yet. That is tried again later.
         return { type: 'done', outcome: succeeded(undefined) };
     }
   }
 
-  #jobLasts(): Effect {
+  #onJobStillActive(): Effect {
     this.#jobWaits += 1;
-    if (this.#jobWaits <= JOB_WAITS_MAX) return this.#do('wait');
-    if (this.#finishes < FINISHES_MAX) return this.#finish();
-    return this.#unknown(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
+    if (this.#jobWaits <= JOB_WAITS_MAX) return this.#startOperation('wait');
+    if (this.#finishAttempts < FINISH_ATTEMPTS_MAX) return this.#finish();
+    return this.#failWithUnknownOutcome(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
   }
 
   #finish(): Effect {
     this.#jobWaits = 0;
-    this.#finishes += 1;
-    return this.#do('finish');
+    this.#finishAttempts += 1;
+    return this.#startOperation('finish');
   }
 
-  #unknown(cause: DwcpError): Effect {
+  #failWithUnknownOutcome(cause: DwcpError): Effect {
     const what = `libvirt did not finish the migration of "${this.#vm}", which may have run for a moment: ${(this.#refusal ?? cause).message}`;
     const hint =
       'The source host still holds the original process, paused. Check with: dwcp status';
@@ -106,7 +110,7 @@ export class DomainArrival implements Machine<Input, Effect> {
     };
   }
 
-  #do(operation: ArrivalOperation): Effect {
+  #startOperation(operation: ArrivalOperation): Effect {
     this.#phases.enter(operation);
     return { type: 'do', operation };
   }

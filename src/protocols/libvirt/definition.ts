@@ -5,7 +5,11 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { WrittenDisk } from '../../ports/vmm/disk-images.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
-import { type DiskPlace, networkPlace, placeOf } from '../vmm/disks/written-disks.ts';
+import {
+  type DiskLocation,
+  diskLocationOf,
+  networkDiskLocation,
+} from '../vmm/disks/written-disks.ts';
 import { disksOf } from './disks/domain-disks.ts';
 import {
   attributeAt,
@@ -18,8 +22,8 @@ import {
   withAttributes,
 } from './xml.ts';
 
-const TPM_STATES = '/var/lib/libvirt/swtpm';
-const EMULATED_TPM = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
+const TPM_STATE_DIRECTORY = '/var/lib/libvirt/swtpm';
+const isEmulatedTpm = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
 
 /** The machine property by which placement keeps domains off hosts without libvirt. */
 export const NEEDS_LIBVIRT: Readonly<Record<string, string>> = { hypervisor: 'libvirt' };
@@ -51,7 +55,7 @@ export function filesWrittenBy(root: XmlElement, uuid: string): readonly string[
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
   const nvram = findAll(root, 'os/nvram').map((each) => sourceOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(
-    (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATES}/${uuid}`,
+    (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
   );
   return [...disks.map(sourceOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
@@ -63,18 +67,20 @@ export function writtenDisks(
   return disksOf(domain).flatMap(({ file, isReadOnly, isShareable, element }) => {
     if (isReadOnly || find(element, 'transient') !== undefined) return [];
     const place =
-      file === null ? networkPlaceOf(element) : placeOf(file, isDeclaredShared(file, sharedDisks));
+      file === null
+        ? networkDiskLocationOf(element)
+        : diskLocationOf(file, isDeclaredShared(file, sharedDisks));
     return place === null ? [] : { ...place, isShareable };
   });
 }
 
-function networkPlaceOf(disk: XmlElement): DiskPlace | null {
+function networkDiskLocationOf(disk: XmlElement): DiskLocation | null {
   const { protocol, name = '' } = find(disk, 'source')?.attributes ?? {};
   const servers = findAll(disk, 'source/host').map(({ attributes }) => {
     const { name: server = 'localhost', socket, port = socket } = attributes;
     return port === undefined ? server : `${server}:${port}`;
   });
-  return protocol === undefined ? null : networkPlace(protocol, name, servers);
+  return protocol === undefined ? null : networkDiskLocation(protocol, name, servers);
 }
 
 function sourceOf(device: XmlElement): string | undefined {
@@ -96,19 +102,19 @@ export function isDeclaredShared(file: string, sharedDisks: readonly string[]): 
  * Tells libvirt never to delete the domain's TPM state, as it otherwise does when it drops a copy
  * of the definition on any host. Returns `xml` itself if there is nothing to change.
  */
-export function withLastingTpm(xml: string): string {
+export function withPersistentTpmXml(xml: string): string {
   const root = parseXml(xml);
   const isAtRisk = (backend: XmlElement): boolean =>
     backend.attributes['persistent_state'] !== 'yes';
-  return emulatedTpms(root).some(isAtRisk) ? formatXml(keepingTpm(root)) : xml;
+  return emulatedTpms(root).some(isAtRisk) ? formatXml(withPersistentTpm(root)) : xml;
 }
 
-export function keepingTpm(domain: XmlElement): XmlElement {
+export function withPersistentTpm(domain: XmlElement): XmlElement {
   return update(domain, 'devices/tpm/backend', (backend) =>
-    EMULATED_TPM(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend,
+    isEmulatedTpm(backend) ? withAttributes(backend, { persistent_state: 'yes' }) : backend,
   );
 }
 
 export function emulatedTpms(domain: XmlElement): readonly XmlElement[] {
-  return findAll(domain, 'devices/tpm/backend').filter(EMULATED_TPM);
+  return findAll(domain, 'devices/tpm/backend').filter(isEmulatedTpm);
 }

@@ -47,7 +47,7 @@ export function readPortData({ portData }: GuestDescription['launch']): PortData
 
 export function cookieOf(endpoint: IncomingEndpoint): Uint8Array {
   const { cookie } = endpoint;
-  if (typeof cookie === 'string') return allowedCookie(cookie);
+  if (typeof cookie === 'string') return filterCookie(cookie);
   throw protocolViolation("the destination's answer lacks libvirt's migration cookie");
 }
 
@@ -56,7 +56,7 @@ export function cookieText(cookie: Uint8Array): string {
   return new TextDecoder().decode(cookie).replace(/\0$/, '');
 }
 
-export function allowedCookie(text: string): Uint8Array {
+export function filterCookie(text: string): Uint8Array {
   if (text === '') return new Uint8Array(0);
   const root = parseXml(text, "the peer's migration cookie");
   const children = root.children.filter(

@@ -5,7 +5,7 @@ import type { FileNeed, InterfaceNeed, Need, Platform } from '../../ports/vmm/ne
 import { type DomainDisk, disksOf } from './disks/domain-disks.ts';
 import { attributeAt, descendants, find, findAll, formatXml, textAt, update } from './xml.ts';
 
-export interface Arriving {
+export interface IncomingDomainFacts {
   /** The files of the disks that come along. */
   readonly copied: readonly string[];
   /** The CPU that the guest really has, from the migration's cookie. */
@@ -17,10 +17,10 @@ export const QEMU_USER = '@QEMU@';
 /** libvirt creates these for each domain. */
 const LIBVIRT_DIRECTORY = /^(?:\/var\/lib|(?:\/var)?\/run)\/libvirt\/qemu\//;
 /** QEMU derives these features from the guest's topology, so no host lists them. */
-const OF_TOPOLOGY = /^(?:ht|cmp_legacy|topoext)$/;
+const TOPOLOGY_FEATURES = /^(?:ht|cmp_legacy|topoext)$/;
 
 /** `arriving` is null for a domain that boots. */
-export function needsOf(domain: XmlElement, arriving: Arriving | null): readonly Need[] {
+export function needsOf(domain: XmlElement, arriving: IncomingDomainFacts | null): readonly Need[] {
   const disks = disksOf(domain).filter(({ element }) => {
     const policy = attributeAt(element, 'source', 'startupPolicy');
     return policy !== 'optional' && (policy !== 'requisite' || arriving === null);
@@ -30,13 +30,13 @@ export function needsOf(domain: XmlElement, arriving: Arriving | null): readonly
     (name) => textAt(domain, `os/${name}`) || [],
   );
   return [
-    ...disks.flatMap(({ element }) => byName('pool', attributeAt(element, 'source', 'pool'))),
+    ...disks.flatMap(({ element }) => namedNeeds('pool', attributeAt(element, 'source', 'pool'))),
     ...staying.flatMap((disk) => diskNeeds(disk, domain)),
     ...bootFiles.map((path): Need => ({ kind: 'file', use: 'file', path })),
     ...findAll(domain, 'devices/interface').flatMap(networkNeeds),
     ...secretNeeds(domain),
     ...findAll(domain, 'devices/graphics').flatMap(consoleNeeds),
-    ...findAll(domain, 'devices/*').flatMap(characterNeeds),
+    ...findAll(domain, 'devices/*').flatMap(characterDeviceNeeds),
     ...findAll(domain, 'seclabel').flatMap(labelNeeds),
     ...processorNeeds(domain, arriving?.cpu),
   ];
@@ -45,8 +45,8 @@ export function needsOf(domain: XmlElement, arriving: Arriving | null): readonly
 /** What must still hold for the QEMU that waits for a cutover. `live` is the destination's own XML. */
 export function needsAtCutover(live: XmlElement, pid: number): readonly Need[] {
   const files = disksOf(live).flatMap((disk) => diskNeeds(disk, live));
-  const taps = findAll(live, 'devices/interface').flatMap((card) =>
-    linkNeeds(card).map((need) => ({ ...need, tap: attributeAt(card, 'target', 'dev') })),
+  const taps = findAll(live, 'devices/interface').flatMap((nic) =>
+    linkNeeds(nic).map((need) => ({ ...need, tap: attributeAt(nic, 'target', 'dev') })),
   );
   return [...files.map((need) => ({ ...need, openIn: pid })), ...taps];
 }
@@ -57,24 +57,26 @@ function diskNeeds(
 ): readonly FileNeed[] {
   const below = backingFiles.map((path): FileNeed => ({ kind: 'file', use: 'file', path }));
   if (file === null) return below;
-  const hasOwnUser = findAll(domain, 'seclabel').some((label) => userIn(label) !== undefined);
+  const hasOwnUser = findAll(domain, 'seclabel').some((label) => userOfLabel(label) !== undefined);
   const writer = isReadOnly || hasOwnUser ? undefined : QEMU_USER;
   return [{ kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer }, ...below];
 }
 
-function networkNeeds(card: XmlElement): readonly Need[] {
-  const network = attributeAt(card, 'source', 'network');
+function networkNeeds(nic: XmlElement): readonly Need[] {
+  const network = attributeAt(nic, 'source', 'network');
   return [
     // Each host's network chooses its own bridge.
-    ...(card.attributes['type'] === 'network' ? [] : linkNeeds(card)),
-    ...byName('network', network),
-    ...byName('filter', attributeAt(card, 'filterref', 'filter')),
+    ...(nic.attributes['type'] === 'network' ? [] : linkNeeds(nic)),
+    ...namedNeeds('network', network),
+    ...namedNeeds('filter', attributeAt(nic, 'filterref', 'filter')),
   ];
 }
 
-function linkNeeds(card: XmlElement): readonly InterfaceNeed[] {
-  const { bridge, dev } = find(card, 'source')?.attributes ?? {};
-  return card.attributes['type'] === 'direct' ? byName('interface', dev) : byName('bridge', bridge);
+function linkNeeds(nic: XmlElement): readonly InterfaceNeed[] {
+  const { bridge, dev } = find(nic, 'source')?.attributes ?? {};
+  return nic.attributes['type'] === 'direct'
+    ? namedNeeds('interface', dev)
+    : namedNeeds('bridge', bridge);
 }
 
 function secretNeeds(domain: XmlElement): readonly Need[] {
@@ -96,12 +98,12 @@ function consoleNeeds(graphics: XmlElement): readonly Need[] {
     address = listen,
     network,
   } = find(graphics, 'listen')?.attributes ?? {};
-  if (type !== 'address') return byName('network', network);
+  if (type !== 'address') return namedNeeds('network', network);
   const ports = autoport === 'yes' ? [] : [port, tlsPort].map(Number).filter((each) => each > 0);
   return [{ kind: 'address', host: address, ports }];
 }
 
-function characterNeeds(device: XmlElement): readonly Need[] {
+function characterDeviceNeeds(device: XmlElement): readonly Need[] {
   const { type } = device.attributes;
   const { mode, host = '', service, path } = find(device, 'source')?.attributes ?? {};
   const isCreated = type === 'file' || (type === 'unix' && mode === 'bind');
@@ -117,14 +119,14 @@ function characterNeeds(device: XmlElement): readonly Need[] {
 function labelNeeds(label: XmlElement): readonly Need[] {
   const { type, model } = label.attributes;
   if (type === 'none' || model === 'none') return [];
-  const user = userIn(label);
+  const user = userOfLabel(label);
   return [
-    ...byName('securityModel', model),
-    ...(/^\+?\d+$/.test(user ?? '') ? [] : byName('user', user)),
+    ...namedNeeds('securityModel', model),
+    ...(/^\+?\d+$/.test(user ?? '') ? [] : namedNeeds('user', user)),
   ];
 }
 
-function userIn(label: XmlElement): string | undefined {
+function userOfLabel(label: XmlElement): string | undefined {
   const { type, model } = label.attributes;
   return type === 'static' && model === 'dac' ? textAt(label, 'label')?.split(':')[0] : undefined;
 }
@@ -137,13 +139,14 @@ function processorNeeds(domain: XmlElement, cpu = find(domain, 'cpu')): readonly
   if (cpu === undefined || !textAt(cpu, 'model') || cpu.attributes['check'] === 'none')
     return needs;
   const compared = update(cpu, '*', (child) => {
-    const isFeature = child.name === 'feature' && !OF_TOPOLOGY.test(child.attributes['name'] ?? '');
+    const isFeature =
+      child.name === 'feature' && !TOPOLOGY_FEATURES.test(child.attributes['name'] ?? '');
     return isFeature || child.name === 'model' ? child : null;
   });
   return [...needs, { kind: 'cpu', platform, xml: formatXml(compared) }];
 }
 
-function byName<Kind extends Need['kind']>(
+function namedNeeds<Kind extends Need['kind']>(
   kind: Kind,
   name: string | undefined,
 ): readonly { kind: Kind; name: string }[] {

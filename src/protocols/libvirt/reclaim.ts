@@ -53,41 +53,43 @@ export class Reclaim implements Machine<Input, Effect> {
   }
 
   step(input: Input): readonly Effect[] {
-    if (input.type === 'start') return [this.#do('thaw')];
-    return input.type === 'answer' ? [this.#after(input.tag, input.outcome)] : [];
+    if (input.type === 'start') return [this.#startOperation('thaw')];
+    return input.type === 'answer' ? [this.#onOperationDone(input.tag, input.outcome)] : [];
   }
 
-  #after(operation: ReclaimOperation, outcome: Outcome<unknown>): Effect {
+  #onOperationDone(operation: ReclaimOperation, outcome: Outcome<unknown>): Effect {
     // There may be no job to abort.
-    if (operation === 'abortJob') return this.#do('endJob');
+    if (operation === 'abortJob') return this.#startOperation('endJob');
     if (!outcome.ok) {
       // A stopped libvirtd is awaited without a limit: nothing else can resume the VM.
       if (outcome.error.code !== 'ERR_DWCP_CLOSED') this.#refusals += 1;
       const mayWait = TRANSITIONS[operation].includes('wait') && this.#refusals <= REFUSALS_MAX;
-      return mayWait ? this.#do('wait') : { type: 'done', outcome: failed(outcome.error) };
+      return mayWait
+        ? this.#startOperation('wait')
+        : { type: 'done', outcome: failed(outcome.error) };
     }
     switch (operation) {
       case 'thaw':
-        return this.#do('abortJob');
+        return this.#startOperation('abortJob');
       case 'endJob':
       case 'wait':
-        return this.#do('lookForJob');
+        return this.#startOperation('lookForJob');
       case 'lookForJob':
-        return this.#do(outcome.value === true ? 'wait' : 'readState');
+        return this.#startOperation(outcome.value === true ? 'wait' : 'readState');
       case 'readState': {
         const isOurs = this.#wasRunning && (outcome.value as DomainState).pausedBy === 'migration';
-        return this.#do(isOurs ? 'resume' : 'restoreSettings');
+        return this.#startOperation(isOurs ? 'resume' : 'restoreSettings');
       }
       case 'resume':
-        return this.#do('restoreSettings');
+        return this.#startOperation('restoreSettings');
       case 'restoreSettings':
-        return this.#do('forget');
+        return this.#startOperation('forget');
       case 'forget':
         return { type: 'done', outcome: succeeded(undefined) };
     }
   }
 
-  #do(operation: ReclaimOperation): Effect {
+  #startOperation(operation: ReclaimOperation): Effect {
     this.#phases.enter(operation);
     return { type: 'do', operation };
   }

@@ -14,7 +14,7 @@ export type RoundsEffect =
 export class DomainRounds {
   /** The latest answer to `query-migrate`. */
   info: MigrationInfo = migrationInfo({});
-  #before: MigrationInfo = this.info;
+  #previousInfo: MigrationInfo = this.info;
   /** QEMU counts its first pass when the migration starts. */
   #pass = 1;
   #beganAtPass = 1;
@@ -27,7 +27,7 @@ export class DomainRounds {
   }
 
   /** Stops reading at a round's end, or a slow link's rounds would count pages that only wait. */
-  sampled(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
+  onSample(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
     const pass = numberOf(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
     if (pass === null) return [];
     this.info = migrationInfo(answer);
@@ -43,13 +43,13 @@ export class DomainRounds {
   }
 
   report(nowUs: number, stopped: boolean): RoundReport {
-    const sentPages = Math.max(0, pagesIn(this.info) - pagesIn(this.#before));
-    this.#before = this.info;
+    const sentPages = Math.max(0, sentPageCount(this.info) - sentPageCount(this.#previousInfo));
+    this.#previousInfo = this.info;
     const elapsedUs = Math.max(1, nowUs - this.#beganUs);
     return { sentPages, remainingBytes: this.info.remainingBytes, elapsedUs, stopped };
   }
 }
 
-function pagesIn({ normalPages, zeroPages }: MigrationInfo): number {
+function sentPageCount({ normalPages, zeroPages }: MigrationInfo): number {
   return normalPages + zeroPages;
 }

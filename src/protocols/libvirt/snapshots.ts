@@ -6,20 +6,23 @@ import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
 import { attributeAt, element, find, findAll, formatXml, parseXml, textAt, update } from './xml.ts';
 
-const ROOTS = { snapshot: 'domainsnapshot', checkpoint: 'domaincheckpoint' } as const;
+const ROOT_ELEMENTS = { snapshot: 'domainsnapshot', checkpoint: 'domaincheckpoint' } as const;
 const PARTS =
   /^(?:name|description|state|parent|creationTime|memory|disks|revertDisks|domain|inactiveDomain|cookie)$/;
 /** libvirt makes a file of that name. */
-const NAME = /^[^./][^/]*$/;
+const SNAPSHOT_NAME_PATTERN = /^[^./][^/]*$/;
 
 /** A checkpoint works without its copy of the domain, which may name discs that are long gone. */
-export function forDestination(snapshot: Snapshot): Snapshot {
+export function snapshotForDestination(snapshot: Snapshot): Snapshot {
   if (snapshot.kind === 'snapshot') return snapshot;
   return { ...snapshot, xml: formatXml(update(parseXml(snapshot.xml), 'domain', () => null)) };
 }
 
 /** A copy has only a disk's present contents. */
-export function refuseLostSnapshot({ kind, name, xml }: Snapshot, copied: readonly string[]): void {
+export function checkSnapshotSurvivesCopy(
+  { kind, name, xml }: Snapshot,
+  copied: readonly string[],
+): void {
   if (kind !== 'snapshot' || copied.length === 0) return;
   for (const { attributes } of findAll(parseXml(xml), 'disks/disk')) {
     const { name: disk = '', snapshot } = attributes;
@@ -42,25 +45,27 @@ export function memoryFileOf({ xml }: Snapshot): string | undefined {
  * Checks a peer's snapshot. Reverting to it starts the domain inside it, and deleting it deletes
  * its files, so `allow` must accept both.
  */
-export function acceptSnapshot(
-  told: unknown,
+export function validateSnapshot(
+  received: unknown,
   id: DomainId,
   allow: (domain: XmlElement) => void,
 ): Snapshot {
-  const { kind, xml, isCurrent } = fieldsOf(told);
+  const { kind, xml, isCurrent } = fieldsOf(received);
   if ((kind !== 'snapshot' && kind !== 'checkpoint') || typeof xml !== 'string')
-    throw invalidSnapshots();
+    throw invalidSnapshotsError();
   const root = parseXml(xml, `the source's ${kind}`);
   const title = find(root, 'name');
-  const isPlain = root.name === ROOTS[kind] && root.children.every(({ name }) => PARTS.test(name));
-  if (!isPlain || title?.children.length !== 0 || !NAME.test(title.text)) throw invalidSnapshots();
+  const isPlain =
+    root.name === ROOT_ELEMENTS[kind] && root.children.every(({ name }) => PARTS.test(name));
+  if (!isPlain || title?.children.length !== 0 || !SNAPSHOT_NAME_PATTERN.test(title.text))
+    throw invalidSnapshotsError();
   const domains = [
     ...findAll(root, 'domain'),
     ...findAll(root, 'inactiveDomain'),
-    withFilesOf(root, id),
+    domainOfSnapshotFiles(root, id),
   ];
   for (const domain of domains) {
-    if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshots();
+    if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshotsError();
     const allowed = outcomeOf(() => allow({ ...domain, name: 'domain' }));
     if (allowed.ok) continue;
     const { code, message, hint } = allowed.error;
@@ -74,7 +79,7 @@ export function acceptSnapshot(
 }
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */
-function withFilesOf(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
+function domainOfSnapshotFiles(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
   const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')];
   const memory = findAll(snapshot, 'memory').map(({ attributes }) =>
     element('disk', {}, [element('source', attributes)]),
@@ -83,6 +88,6 @@ function withFilesOf(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement
   return element('domain', {}, [element('name', {}, name), element('uuid', {}, uuid), devices]);
 }
 
-export function invalidSnapshots(): DwcpError {
+export function invalidSnapshotsError(): DwcpError {
   return protocolViolation("the source sent invalid metadata of the domain's snapshots");
 }

@@ -15,7 +15,12 @@ import { Phases, type Transitions } from '../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
 import { STREAM_LIMIT_MS } from '../vmm/source/prepare.ts';
-import { granted, refused, type SourceReport, stillRuns } from '../vmm/source/requests.ts';
+import {
+  requestFailed,
+  requestSucceeded,
+  type SourceReport,
+  vmStillRunningError,
+} from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
 import { DomainRounds, type RoundsEffect } from './rounds.ts';
@@ -38,16 +43,16 @@ type Phase =
   | 'failed'
   | 'closed';
 
-const ENDS = ['failed', 'closed'] as const;
+const FINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  ready: ['checking', ...ENDS],
-  checking: ['noting', ...ENDS],
-  noting: ['limiting', ...ENDS],
-  limiting: ['performing', ...ENDS],
-  performing: ['performed', ...ENDS],
-  performed: ['freezing', ...ENDS],
-  freezing: ['confirming', ...ENDS],
-  confirming: ['frozen', ...ENDS],
+  ready: ['checking', ...FINAL_PHASES],
+  checking: ['noting', ...FINAL_PHASES],
+  noting: ['limiting', ...FINAL_PHASES],
+  limiting: ['performing', ...FINAL_PHASES],
+  performing: ['performed', ...FINAL_PHASES],
+  performed: ['freezing', ...FINAL_PHASES],
+  freezing: ['confirming', ...FINAL_PHASES],
+  confirming: ['frozen', ...FINAL_PHASES],
   frozen: ['closed'],
   failed: ['closed'],
   closed: [],
@@ -55,10 +60,10 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export type DomainSourceTag = Phase | ThrottleTag | 'watch' | 'sample' | 'lift';
 type Tag = DomainSourceTag;
-type Awaited = 'round' | 'stopAndCopy' | 'fence';
+type PendingRequest = 'round' | 'stopAndCopy' | 'fence';
 
 export type DomainSourceInput =
-  | { readonly type: Awaited | 'close' }
+  | { readonly type: PendingRequest | 'close' }
   | { readonly type: 'throttle'; readonly percent: number }
   | { readonly type: 'drained' }
   /** The stream or the job's connection broke. */
@@ -82,7 +87,7 @@ export class DomainSource {
   readonly #phases: Phases<Phase>;
   readonly #rounds = new DomainRounds();
   readonly #throttle = new VcpuThrottle();
-  #awaited: Awaited | null = null;
+  #pendingRequest: PendingRequest | null = null;
   #wasRunning = false;
   #hasPaused = false;
   #failure: DwcpError | null = null;
@@ -108,12 +113,12 @@ export class DomainSource {
       case 'throttle':
         return this.#throttle.set(input.percent);
       case 'answer':
-        return this.#answered(input.tag, input.outcome, input.nowUs);
+        return this.#onReply(input.tag, input.outcome, input.nowUs);
       case 'timer':
-        return this.#timer(input.tag);
+        return this.#onTimer(input.tag);
       case 'drained': {
         const read = this.#rounds.end();
-        return [...read, ...(this.#awaited === 'round' ? this.#report(input.nowUs) : [])];
+        return [...read, ...(this.#pendingRequest === 'round' ? this.#report(input.nowUs) : [])];
       }
       case 'broke':
       case 'exited':
@@ -128,41 +133,41 @@ export class DomainSource {
     }
   }
 
-  #request(request: Awaited, nowUs: number): Effects {
-    if (this.#failure !== null) return [refused(request, this.#failure)];
-    this.#awaited = request;
+  #request(request: PendingRequest, nowUs: number): Effects {
+    if (this.#failure !== null) return [requestFailed(request, this.#failure)];
+    this.#pendingRequest = request;
     if (request === 'fence') return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
     this.#rounds.begin(nowUs);
     if (this.#phases.is('ready'))
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
     if (request === 'round') return this.#hasPaused ? this.#report(nowUs) : [];
-    const lift = this.#hasPaused ? [] : [limit('lift', UNLIMITED_DOWNTIME_MS)];
+    const lift = this.#hasPaused ? [] : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
     return [...lift, ...this.#throttle.lift()];
   }
 
-  #timer(tag: Tag): Effects {
+  #onTimer(tag: Tag): Effects {
     if (tag === 'renewal') return this.#throttle.renew();
-    if (!this.#phases.is('performing') || this.#hasPaused || this.#awaited === 'stopAndCopy')
+    if (!this.#phases.is('performing') || this.#hasPaused || this.#pendingRequest === 'stopAndCopy')
       return [];
     return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
   }
 
-  #answered(tag: Tag, outcome: Outcome<unknown>, nowUs: number): Effects {
+  #onReply(tag: Tag, outcome: Outcome<unknown>, nowUs: number): Effects {
     const isPerforming = this.#phases.is('performing');
     switch (tag) {
       case 'throttle':
-        return this.#throttle.answered(outcome);
+        return this.#throttle.onReply(outcome);
       case 'renewal':
         return [];
       case 'lift':
         return outcome.ok || !isPerforming ? [] : this.#fail(outcome.error);
       case 'watch':
-        return isPerforming ? this.#watched(outcome, nowUs) : [];
+        return isPerforming ? this.#onWatchReply(outcome, nowUs) : [];
       case 'sample': {
         if (!isPerforming) return [];
-        const isInRound = this.#awaited === 'round';
-        const drain = outcome.ok ? this.#rounds.sampled(outcome.value, isInRound) : [];
+        const isInRound = this.#pendingRequest === 'round';
+        const drain = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
         return [...drain, { type: 'setTimer', tag, afterMs: SAMPLE_EVERY_MS }];
       }
       default:
@@ -172,10 +177,10 @@ export class DomainSource {
   }
 
   /** The session must learn of a pause early, because it then gives a broken link less time. */
-  #watched(state: Outcome<unknown>, nowUs: number): Effects {
+  #onWatchReply(state: Outcome<unknown>, nowUs: number): Effects {
     this.#hasPaused = state.ok && (state.value as DomainState).pausedBy === 'migration';
     if (!this.#hasPaused) return [{ type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS }];
-    const report = this.#awaited === 'round' ? this.#report(nowUs) : [];
+    const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
     return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
   }
 
@@ -188,8 +193,8 @@ export class DomainSource {
       }
       case 'noting': {
         // A low limit keeps QEMU copying until dwcp, which knows the link, decides to switch over.
-        const limitMs = this.#awaited === 'round' ? STREAM_LIMIT_MS : this.#maxDowntimeMs;
-        return this.#enter('limiting', limit('limiting', limitMs));
+        const limitMs = this.#pendingRequest === 'round' ? STREAM_LIMIT_MS : this.#maxDowntimeMs;
+        return this.#enter('limiting', setDowntimeLimit('limiting', limitMs));
       }
       case 'limiting':
         return [
@@ -207,18 +212,19 @@ export class DomainSource {
       case 'freezing':
         return this.#enter('confirming', { type: 'readState', tag: 'confirming' });
       default:
-        if ((answer as DomainState).state !== 'paused') return this.#fail(stillRuns(this.#vm));
-        this.#awaited = null;
-        return this.#enter('frozen', granted('fence'));
+        if ((answer as DomainState).state !== 'paused')
+          return this.#fail(vmStillRunningError(this.#vm));
+        this.#pendingRequest = null;
+        return this.#enter('frozen', requestSucceeded('fence'));
     }
   }
 
   #report(nowUs: number): Effects {
-    const request = this.#awaited;
+    const request = this.#pendingRequest;
     if (request === null) return [];
-    this.#awaited = null;
+    this.#pendingRequest = null;
     const report = this.#rounds.report(nowUs, this.#hasPaused);
-    return [granted(request, { ...report, staysPaused: !this.#wasRunning })];
+    return [requestSucceeded(request, { ...report, staysPaused: !this.#wasRunning })];
   }
 
   #enter(phase: Phase, effect: Effects[number]): Effects {
@@ -231,10 +237,14 @@ export class DomainSource {
     if (this.#phases.is('frozen', 'failed')) return [];
     this.#phases.enter('failed');
     this.#failure = error;
-    return [this.#awaited === null ? { type: 'fail', error } : refused(this.#awaited, error)];
+    return [
+      this.#pendingRequest === null
+        ? { type: 'fail', error }
+        : requestFailed(this.#pendingRequest, error),
+    ];
   }
 }
 
-function limit(tag: Tag, ms: number): ProcessEffect<Tag> {
+function setDowntimeLimit(tag: Tag, ms: number): ProcessEffect<Tag> {
   return execute(tag, 'migrate-set-parameters', { 'downtime-limit': Math.ceil(ms) });
 }

@@ -49,7 +49,7 @@ function format({ name, attributes, children, text }: XmlElement, newline: strin
   const pairs = Object.entries(attributes).map(([key, value]) => ` ${key}='${escapeXml(value)}'`);
   const start = `<${name}${pairs.join('')}`;
   if (children.length === 0 && text === '') return `${start}/>`;
-  const content = (part = ''): string => part.replace(/[&<>\r]/g, escaped);
+  const content = (part = ''): string => part.replace(/[&<>\r]/g, escapeCharacter);
   const hasText = text !== '' || children.some(({ tail }) => tail);
   const [inner, last] = hasText || newline === '' ? ['', ''] : [`${newline}  `, newline];
   const body = children.map((one) => `${inner}${format(one, inner)}${content(one.tail)}`);
@@ -57,7 +57,7 @@ function format({ name, attributes, children, text }: XmlElement, newline: strin
 }
 
 export function escapeXml(value: string): string {
-  return value.replace(/[&<>'"\t\n\r]/g, escaped);
+  return value.replace(/[&<>'"\t\n\r]/g, escapeCharacter);
 }
 
 const ENTITIES: Readonly<Record<string, string>> = {
@@ -67,7 +67,7 @@ const ENTITIES: Readonly<Record<string, string>> = {
   "'": '&apos;',
   '"': '&quot;',
 };
-const escaped = (character: string): string =>
+const escapeCharacter = (character: string): string =>
   ENTITIES[character] ?? `&#${character.charCodeAt(0)};`;
 
 export function element(
@@ -113,7 +113,7 @@ export function descendants(root: XmlElement): XmlElement[] {
 export function update(
   root: XmlElement,
   path: string,
-  change: (found: XmlElement) => XmlElement | null,
+  change: (element: XmlElement) => XmlElement | null,
 ): XmlElement {
   const [step = '', ...rest] = path.split('/');
   const children = root.children.flatMap((one) => {
@@ -129,8 +129,8 @@ export function withAttributes(
   changes: Readonly<Record<string, string | null>>,
 ): XmlElement {
   const pairs = Object.entries({ ...target.attributes, ...changes });
-  const kept = pairs.filter((pair): pair is [string, string] => pair[1] !== null);
-  return { ...target, attributes: Object.fromEntries(kept) };
+  const presentPairs = pairs.filter((pair): pair is [string, string] => pair[1] !== null);
+  return { ...target, attributes: Object.fromEntries(presentPairs) };
 }
 
 /** Puts `child` in the place of the first child of its name, or else at the end. */

@@ -14,18 +14,18 @@ export interface ChunkInput {
   readonly streams: number;
 }
 
-const STREAM_SEC = 0.1;
+const CHUNK_SEND_SECONDS = 0.1;
 /** The assumed compression ratio of typical guest memory: page bytes per byte on the wire. */
-const USUAL_GAIN = 3;
-const SOME_LOSS = 0.01;
-const MUCH_LOSS = 0.03;
+const TYPICAL_COMPRESSION_RATIO = 3;
+const MODERATE_LOSS_RATE = 0.01;
+const HIGH_LOSS_RATE = 0.03;
 const SAMPLES = 5;
 /** A new size is undone if goodput falls below this fraction of its previous value. */
-const WORSE = 0.95;
-const REST_US = 30_000_000;
+const REVERT_BELOW_RATIO = 0.95;
+const COOL_DOWN_US = 30_000_000;
 
 interface Trial {
-  readonly before: number;
+  readonly previousChunkBytes: number;
   readonly bytesPerSec: number;
 }
 
@@ -34,7 +34,7 @@ export class ChunkTuner {
   #chunkBytes: number;
   #samples: ChunkInput[] = [];
   #trial: Trial | null = null;
-  #restUntilUs = 0;
+  #coolDownUntilUs = 0;
 
   constructor(bounds: ChunkBounds) {
     assert(
@@ -56,21 +56,21 @@ export class ChunkTuner {
     const bytesPerSec = median(this.#samples.map((sample) => sample.bytesPerSec));
     const trial = this.#trial;
     this.#trial = null;
-    if (trial !== null && bytesPerSec < trial.bytesPerSec * WORSE) {
-      this.#restUntilUs = input.nowUs + REST_US;
-      return this.#set(trial.before);
+    if (trial !== null && bytesPerSec < trial.bytesPerSec * REVERT_BELOW_RATIO) {
+      this.#coolDownUntilUs = input.nowUs + COOL_DOWN_US;
+      return this.#set(trial.previousChunkBytes);
     }
-    if (input.nowUs < this.#restUntilUs) return null;
-    const wanted = this.#guess(bytesPerSec, input.streams);
+    if (input.nowUs < this.#coolDownUntilUs) return null;
+    const wanted = this.#estimateChunkBytes(bytesPerSec, input.streams);
     if (wanted === this.#chunkBytes) return null;
-    this.#trial = { before: this.#chunkBytes, bytesPerSec };
+    this.#trial = { previousChunkBytes: this.#chunkBytes, bytesPerSec };
     return this.#set(wanted);
   }
 
-  #guess(bytesPerSec: number, streams: number): number {
+  #estimateChunkBytes(bytesPerSec: number, streams: number): number {
     const loss = median(this.#samples.map(({ lossShare }) => lossShare ?? 0));
-    const part = loss > MUCH_LOSS ? 4 : loss > SOME_LOSS ? 2 : 1;
-    const bytes = ((bytesPerSec / streams) * STREAM_SEC * USUAL_GAIN) / part;
+    const part = loss > HIGH_LOSS_RATE ? 4 : loss > MODERATE_LOSS_RATE ? 2 : 1;
+    const bytes = ((bytesPerSec / streams) * CHUNK_SEND_SECONDS * TYPICAL_COMPRESSION_RATIO) / part;
     const { minBytes, maxBytes } = this.#bounds;
     return Math.min(maxBytes, Math.max(minBytes, 2 ** Math.floor(Math.log2(Math.max(1, bytes)))));
   }

@@ -8,7 +8,7 @@ export interface ClimberOptions {
   readonly streamsMin: number;
   readonly streamsMax: number;
   /** The pause before the next trial, after added streams did not help. */
-  readonly restUs: number;
+  readonly coolDownUs: number;
 }
 
 export interface LaneSample {
@@ -31,9 +31,9 @@ export type ClimberEffect =
   | { readonly type: 'dropLane'; readonly lane: number; readonly reason: string };
 
 /** Added streams must raise goodput by more than this factor. */
-const GAIN = 1.05;
+const GOODPUT_GAIN_MIN = 1.05;
 /** A stream is dropped if the link's fastest stream is more than this many times faster. */
-const SLOW_PART = 4;
+const SLOW_STREAM_FACTOR = 4;
 /** Decisions use the median of three samples, so that one hiccup changes nothing. */
 const SAMPLES = 3;
 
@@ -42,9 +42,9 @@ export class StreamClimber {
   readonly #lanes = new Map<number, number[]>();
   #samples: number[] = [];
   /** The goodput before the latest streams were added on trial, or null if no trial is running. */
-  #beforeTrial: number | null = null;
+  #goodputBeforeTrial: number | null = null;
   #onTrial = 0;
-  #restUntilUs = 0;
+  #coolDownUntilUs = 0;
 
   constructor(options: ClimberOptions) {
     assert(options.streamsMin >= 1, 'at least one stream');
@@ -55,7 +55,7 @@ export class StreamClimber {
   step(input: ClimberInput): readonly ClimberEffect[] {
     const { lanes } = input;
     if (lanes.length < this.#options.streamsMin) {
-      this.#forget();
+      this.#clearSamples();
       return [{ type: 'addLane', reason: `fewer than ${this.#options.streamsMin} streams` }];
     }
     if (!input.saturated || input.elapsedUs <= 0) return [];
@@ -64,28 +64,28 @@ export class StreamClimber {
     const goodput = median(this.#samples);
     const slow = this.#slowLane();
     if (slow !== null && lanes.length > this.#options.streamsMin) {
-      this.#rest(input);
+      this.#startCoolDown(input);
       return [slow];
     }
-    return this.#climb(input, goodput);
+    return this.#adjustStreamCount(input, goodput);
   }
 
-  #climb(input: ClimberInput, goodput: number): readonly ClimberEffect[] {
-    const before = this.#beforeTrial;
-    this.#beforeTrial = null;
-    if (before !== null && goodput <= before * GAIN) {
-      this.#rest(input);
+  #adjustStreamCount(input: ClimberInput, goodput: number): readonly ClimberEffect[] {
+    const before = this.#goodputBeforeTrial;
+    this.#goodputBeforeTrial = null;
+    if (before !== null && goodput <= before * GOODPUT_GAIN_MIN) {
+      this.#startCoolDown(input);
       const spare = Math.min(this.#onTrial, input.lanes.length - this.#options.streamsMin);
       if (spare <= 0) return [];
-      const reason = `${named(this.#onTrial)} changed goodput by ${percent(before, goodput)}`;
+      const reason = `${describeLastStreams(this.#onTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
       const newest = input.lanes.slice(-spare).reverse();
       return newest.map(({ lane }) => ({ type: 'dropLane', lane, reason }));
     }
-    if (input.nowUs < this.#restUntilUs || input.lanes.length >= this.#options.streamsMax) {
+    if (input.nowUs < this.#coolDownUntilUs || input.lanes.length >= this.#options.streamsMax) {
       return [];
     }
-    this.#forget();
-    this.#beforeTrial = goodput;
+    this.#clearSamples();
+    this.#goodputBeforeTrial = goodput;
     const { length } = input.lanes;
     // Add a quarter more streams, and at least one. With many streams, the gain from a single extra
     // one would be too small to measure.
@@ -93,7 +93,7 @@ export class StreamClimber {
     const reason =
       before === null
         ? `trying ${length + count} streams`
-        : `${named(this.#onTrial)} changed goodput by ${percent(before, goodput)}`;
+        : `${describeLastStreams(this.#onTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
     this.#onTrial = count;
     return Array.from({ length: count }, () => ({ type: 'addLane', reason }));
   }
@@ -115,23 +115,23 @@ export class StreamClimber {
       .map(([lane, samples]) => ({ lane, rate: median(samples) }))
       .sort((a, b) => a.rate - b.rate);
     const [worst, best] = [rates[0], rates[rates.length - 1]];
-    if (worst === undefined || best === undefined || worst.rate * SLOW_PART >= best.rate) {
+    if (worst === undefined || best === undefined || worst.rate * SLOW_STREAM_FACTOR >= best.rate) {
       return null;
     }
     const part = `${Math.round((worst.rate / best.rate) * 100)} % of the best`;
     return { type: 'dropLane', lane: worst.lane, reason: `stream ${worst.lane} has ${part}` };
   }
 
-  #rest(input: ClimberInput): void {
-    this.#forget();
-    this.#restUntilUs = input.nowUs + this.#options.restUs;
+  #startCoolDown(input: ClimberInput): void {
+    this.#clearSamples();
+    this.#coolDownUntilUs = input.nowUs + this.#options.coolDownUs;
   }
 
   /** Discards the goodput samples, because they no longer apply once the stream count changes. */
-  #forget(): void {
+  #clearSamples(): void {
     this.#samples = [];
     this.#lanes.clear();
-    this.#beforeTrial = null;
+    this.#goodputBeforeTrial = null;
   }
 }
 
@@ -140,11 +140,11 @@ function median(values: readonly number[]): number {
   return sorted[Math.floor(sorted.length / 2)] ?? 0;
 }
 
-function named(count: number): string {
+function describeLastStreams(count: number): string {
   return count === 1 ? 'the last stream' : `the last ${count} streams`;
 }
 
-function percent(before: number, after: number): string {
+function formatPercentChange(before: number, after: number): string {
   if (before === 0) return 'everything';
   const change = (after / before - 1) * 100;
   return `${change >= 0 ? '+' : ''}${change.toFixed(1)} %`;

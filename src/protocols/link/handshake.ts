@@ -1,13 +1,13 @@
 import type { dwcp } from '#wire';
 import type { HostPort } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEY_RANDOM_BYTES, type Sealing } from './link-keys.ts';
-import { agreedKeyBits } from './sealing.ts';
+import { agreedKeyBits } from './encryption.ts';
+import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
 
 /** The protocol versions that this build supports. */
 const VERSION_MIN = 1;
 const VERSION_MAX = 1;
-const INCOMPATIBLE = { hint: 'Check that both hosts run a compatible release of dwcp.' };
+const INCOMPATIBLE_HINT = { hint: 'Check that both hosts run a compatible release of dwcp.' };
 
 export interface HandshakeOptions {
   readonly nodeId: string;
@@ -55,7 +55,7 @@ export interface LinkAgreement {
   /** The peer's address for bulk streams. */
   readonly peerBulk: HostPort;
   /** Null if neither side wants its frames encrypted. */
-  readonly sealing: Sealing | null;
+  readonly encryption: EncryptionParameters | null;
 }
 
 /**
@@ -64,7 +64,7 @@ export interface LinkAgreement {
  */
 export class LinkHandshake {
   readonly #options: HandshakeOptions;
-  #settled = false;
+  #isDecided = false;
 
   constructor(options: HandshakeOptions) {
     this.#options = options;
@@ -75,10 +75,10 @@ export class LinkHandshake {
       case 'start':
         return [{ type: 'send', envelope: { from: 'link', to: 'link', linkHello: this.#hello() } }];
       case 'refused':
-        this.#settled = true;
+        this.#isDecided = true;
         return [{ type: 'refused', error: refusalError(this.#options.peer, input.refusal) }];
       case 'hello':
-        return this.#judge(input.hello);
+        return this.#onHello(input.hello);
     }
   }
 
@@ -99,10 +99,12 @@ export class LinkHandshake {
     };
   }
 
-  #judge(hello: dwcp.ILinkHello): readonly HandshakeEffect[] {
-    const error = this.#settled ? secondHello(this.#options.peer) : this.#objection(hello);
-    this.#settled = true;
-    if (error !== null) return refusal(error);
+  #onHello(hello: dwcp.ILinkHello): readonly HandshakeEffect[] {
+    const error = this.#isDecided
+      ? duplicateHelloError(this.#options.peer)
+      : this.#validateHello(hello);
+    this.#isDecided = true;
+    if (error !== null) return refusalEffects(error);
     const peerIncarnation = Uint8Array.from(hello.incarnation ?? []);
     const last = this.#options.lastPeerIncarnation;
     const known = new Set(this.#options.features);
@@ -116,20 +118,20 @@ export class LinkHandshake {
           peerIncarnation,
           peerRestarted: last !== null && !equalBytes(last, peerIncarnation),
           peerBulk: { host: hello.bulkHost ?? '', port: hello.bulkPort ?? 0 },
-          sealing: this.#sealing(hello),
+          encryption: this.#negotiateEncryption(hello),
         },
       },
     ];
   }
 
-  #sealing(hello: dwcp.ILinkHello): Sealing | null {
+  #negotiateEncryption(hello: dwcp.ILinkHello): EncryptionParameters | null {
     const { requiredFeatures, keyRandom } = this.#options;
     const keyBits = agreedKeyBits(requiredFeatures, hello.requiredFeatures ?? []);
     if (keyBits === null) return null;
     return { keyBits, ownRandom: keyRandom, peerRandom: Uint8Array.from(hello.keyRandom ?? []) };
   }
 
-  #objection(hello: dwcp.ILinkHello): DwcpError | null {
+  #validateHello(hello: dwcp.ILinkHello): DwcpError | null {
     const { peer, features, requiredFeatures } = this.#options;
     const [min, max] = [hello.versionMin ?? 0, hello.versionMax ?? 0];
     if (min > VERSION_MAX || max < VERSION_MIN) {
@@ -171,16 +173,16 @@ export class LinkHandshake {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `${peer} sent an invalid handshake: it lacks the 16-byte id of its agent process`,
-        INCOMPATIBLE,
+        INCOMPATIBLE_HINT,
       );
     }
-    const random = this.#sealing(hello)?.peerRandom;
+    const random = this.#negotiateEncryption(hello)?.peerRandom;
     if (random !== undefined && random.length !== KEY_RANDOM_BYTES) {
-      const wanted = `${KEY_RANDOM_BYTES} random bytes`;
+      const expectedText = `${KEY_RANDOM_BYTES} random bytes`;
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
-        `the handshake from ${peer} lacks the ${wanted} for key derivation`,
-        INCOMPATIBLE,
+        `the handshake from ${peer} lacks the ${expectedText} for key derivation`,
+        INCOMPATIBLE_HINT,
       );
     }
     return this.#options.objectionTo?.(hello.introduction ?? new Uint8Array()) ?? null;
@@ -188,7 +190,7 @@ export class LinkHandshake {
 }
 
 /** Sends the peer the reason for a refusal, and closes the channel. */
-export function refusal(error: DwcpError): readonly HandshakeEffect[] {
+export function refusalEffects(error: DwcpError): readonly HandshakeEffect[] {
   const linkRefused = { code: error.code, message: error.message };
   return [
     { type: 'send', envelope: { from: 'link', to: 'link', linkRefused } },
@@ -196,11 +198,11 @@ export function refusal(error: DwcpError): readonly HandshakeEffect[] {
   ];
 }
 
-function secondHello(peer: string): DwcpError {
+function duplicateHelloError(peer: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_PROTOCOL',
     `${peer} sent a second handshake on the same connection`,
-    INCOMPATIBLE,
+    INCOMPATIBLE_HINT,
   );
 }
 

@@ -22,17 +22,17 @@ export class LaneMeter {
   #ackedBytes: ReadonlyMap<number, number> = new Map();
   #idlePulls = 0;
   #sampledUs: number;
-  #carriedUs: number;
+  #lastTrafficUs: number;
   readonly #missingSinceUs = new Map<number, number>();
 
   constructor(nowUs: number) {
     this.#sampledUs = nowUs;
-    this.#carriedUs = nowUs;
+    this.#lastTrafficUs = nowUs;
   }
 
   /** Whether none of the link's data connections has carried data for `IDLE_AFTER_US`. */
   get isIdle(): boolean {
-    return this.#sampledUs - this.#carriedUs >= IDLE_AFTER_US;
+    return this.#sampledUs - this.#lastTrafficUs >= IDLE_AFTER_US;
   }
 
   /**
@@ -41,25 +41,25 @@ export class LaneMeter {
    */
   sample(
     nowUs: number,
-    known: readonly KnownLane[],
+    knownLanes: readonly KnownLane[],
     now: BulkLinkLanes,
   ): Omit<ClimberInput, 'nowUs'> | null {
     const ackedBytes = new Map(now.lanes.map((lane) => [lane.stream, lane.ackedBytes]));
     const lanes: LaneSample[] = [];
     let isConnecting = false;
-    for (const { lane, stream } of known) {
+    for (const { lane, stream } of knownLanes) {
       const acked = stream === null ? undefined : ackedBytes.get(stream);
       if (acked === undefined) {
-        isConnecting ||= this.#missing(lane, nowUs);
+        isConnecting ||= this.#isStillConnecting(lane, nowUs);
         lanes.push({ lane, ackedBytes: 0 });
         continue;
       }
       this.#missingSinceUs.delete(lane);
       lanes.push({ lane, ackedBytes: acked - (this.#ackedBytes.get(stream ?? -1) ?? 0) });
     }
-    const carried = lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
-    const saturated = carried > 0 && now.idlePulls === this.#idlePulls;
-    if (carried > 0) this.#carriedUs = nowUs;
+    const totalAckedBytes = lanes.reduce((sum, lane) => sum + lane.ackedBytes, 0);
+    const saturated = totalAckedBytes > 0 && now.idlePulls === this.#idlePulls;
+    if (totalAckedBytes > 0) this.#lastTrafficUs = nowUs;
     const elapsedUs = nowUs - this.#sampledUs;
     this.#ackedBytes = ackedBytes;
     this.#idlePulls = now.idlePulls;
@@ -71,7 +71,7 @@ export class LaneMeter {
     this.#missingSinceUs.delete(lane);
   }
 
-  #missing(lane: number, nowUs: number): boolean {
+  #isStillConnecting(lane: number, nowUs: number): boolean {
     const sinceUs = this.#missingSinceUs.get(lane) ?? nowUs;
     this.#missingSinceUs.set(lane, sinceUs);
     return nowUs - sinceUs < TIMEOUT_US;

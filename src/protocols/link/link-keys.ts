@@ -9,7 +9,7 @@ export const KEY_RANDOM_BYTES = 32;
 const SECRET_BYTES = 32;
 
 /** The encryption parameters agreed in the handshake. */
-export interface Sealing {
+export interface EncryptionParameters {
   readonly keyBits: 128 | 256;
   readonly ownRandom: Uint8Array;
   readonly peerRandom: Uint8Array;
@@ -24,21 +24,21 @@ export interface KeyInput {
   readonly hmac: Hmac;
   /** The control channel's exporter secret, which only the two ends know. */
   readonly secret: Uint8Array;
-  readonly sealing: Sealing;
+  readonly encryption: EncryptionParameters;
   readonly nodeId: string;
   readonly peer: string;
 }
 
-export function linkSecrets({ hmac, secret, sealing, nodeId, peer }: KeyInput): LinkSecrets {
-  const { ownRandom, peerRandom, keyBits } = sealing;
+export function linkSecrets({ hmac, secret, encryption, nodeId, peer }: KeyInput): LinkSecrets {
+  const { ownRandom, peerRandom, keyBits } = encryption;
   // Both sides put the lower id first, so that they derive the same salt.
   const isFirst = nodeId < peer;
-  const salt = isFirst ? joined(ownRandom, peerRandom) : joined(peerRandom, ownRandom);
+  const salt = isFirst ? concatBytes(ownRandom, peerRandom) : concatBytes(peerRandom, ownRandom);
   const extracted = hmac(salt, secret);
   const secretFrom = (from: string, to: string): Uint8Array => {
-    const info = ascii(`dwcp bulk v1 aes-${keyBits}-gcm ${from} to ${to}`);
+    const info = encodeAscii(`dwcp bulk v1 aes-${keyBits}-gcm ${from} to ${to}`);
     // The first block of HKDF-Expand is all that is needed.
-    return hmac(extracted, joined(info, Uint8Array.of(1))).slice(0, SECRET_BYTES);
+    return hmac(extracted, concatBytes(info, Uint8Array.of(1))).slice(0, SECRET_BYTES);
   };
   const secrets = { sendSecret: secretFrom(nodeId, peer), receiveSecret: secretFrom(peer, nodeId) };
   extracted.fill(0);
@@ -51,11 +51,11 @@ export function wipe({ sendSecret, receiveSecret }: LinkSecrets): void {
 }
 
 /** Encodes node ids and our own labels, which are all ASCII. */
-function ascii(text: string): Uint8Array {
+function encodeAscii(text: string): Uint8Array {
   return Uint8Array.from(text, (letter) => letter.charCodeAt(0));
 }
 
-function joined(...parts: readonly Uint8Array[]): Uint8Array {
+function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {

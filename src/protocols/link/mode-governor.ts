@@ -1,7 +1,7 @@
 /** Decides when a link changes mode: at once for an operator, otherwise rate-limited. */
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
-import type { Verdict } from './mode-judge.ts';
+import type { Verdict } from './mode-classifier.ts';
 
 export type ModePolicy = 'auto' | LinkMode;
 
@@ -41,7 +41,7 @@ export class ModeGovernor {
   readonly #limits: ModeLimits;
   #mode: LinkMode;
   /** The time of the last change; null in the initial mode, to which `minStayMs` does not apply. */
-  #chosenUs: number | null = null;
+  #lastChangeUs: number | null = null;
   #coolUntilUs = 0;
   /**
    * When the cool-down after a failed change ends. It also applies to a mode that an operator
@@ -49,7 +49,7 @@ export class ModeGovernor {
    */
   #failedUntilUs = 0;
   /** The times of the automatic changes within the last minute. */
-  #changedUs: number[] = [];
+  #recentChangesUs: number[] = [];
 
   constructor(mode: LinkMode, limits: ModeLimits = MODE_LIMITS) {
     assert(limits.maxPerMinute >= 1, 'at least one change a minute');
@@ -61,33 +61,36 @@ export class ModeGovernor {
     return this.#mode;
   }
 
-  decide(nowUs: number, own: ModeView, peer: ModeView): ModeDecision | null {
-    const forced = mostCautious([own.policy, peer.policy].filter((each) => each !== 'auto'));
+  decide(nowUs: number, ownView: ModeView, peer: ModeView): ModeDecision | null {
+    const forced = mostCautious([ownView.policy, peer.policy].filter((each) => each !== 'auto'));
     if (forced !== null) {
       if (forced === this.#mode || nowUs < this.#failedUntilUs) return null;
-      const by = own.policy === forced ? 'an operator here' : 'an operator at the peer';
+      const by = ownView.policy === forced ? 'an operator here' : 'an operator at the peer';
       return { to: forced, forced: true, reason: `forced by ${by}`, sinceUs: null };
     }
     // Each host measures its own sending direction. Choose the mode for the slower of the two.
     const to = mostCautious(
-      [own, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
+      [ownView, peer].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
     );
     if (to === null || to === this.#mode || !this.#mayChange(nowUs)) return null;
-    const side = own.verdict?.mode === to ? own : peer;
+    const side = ownView.verdict?.mode === to ? ownView : peer;
     const { reason = '', sinceUs = nowUs } = side.verdict ?? {};
-    const where = side === own ? '' : ' (measured by the peer)';
+    const where = side === ownView ? '' : ' (measured by the peer)';
     return { to, forced: false, reason: `${reason}${where}`, sinceUs };
   }
 
-  changed(nowUs: number, to: LinkMode, forced: boolean): void {
+  onModeChanged(nowUs: number, to: LinkMode, forced: boolean): void {
     this.#mode = to;
-    this.#chosenUs = nowUs;
+    this.#lastChangeUs = nowUs;
     if (forced) return;
     this.#coolUntilUs = nowUs + this.#limits.coolDownMs * 1000;
-    this.#changedUs = [...this.#changedUs.filter((at) => nowUs - at < MINUTE_US), nowUs];
+    this.#recentChangesUs = [
+      ...this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US),
+      nowUs,
+    ];
   }
 
-  failed(nowUs: number): void {
+  onChangeFailed(nowUs: number): void {
     this.#failedUntilUs = nowUs + this.#limits.coolDownMs * 1000;
   }
 
@@ -95,15 +98,15 @@ export class ModeGovernor {
    * Call when an operator sets the link's mode (its tuning preset). It ends the waiting time after
    * a failed mode change, so that the operator's choice applies at once.
    */
-  asked(): void {
+  onOperatorRequest(): void {
     this.#failedUntilUs = 0;
   }
 
   #mayChange(nowUs: number): boolean {
     const { minStayMs, maxPerMinute } = this.#limits;
     if (nowUs < Math.max(this.#coolUntilUs, this.#failedUntilUs)) return false;
-    if (this.#chosenUs !== null && nowUs - this.#chosenUs < minStayMs * 1000) return false;
-    return this.#changedUs.filter((at) => nowUs - at < MINUTE_US).length < maxPerMinute;
+    if (this.#lastChangeUs !== null && nowUs - this.#lastChangeUs < minStayMs * 1000) return false;
+    return this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US).length < maxPerMinute;
   }
 }
 

@@ -33,17 +33,17 @@ export interface PathInput {
  * The measured rate counts as the network's capacity only if the streams were sending for at least
  * this fraction of the interval.
  */
-const BUSY_SHARE = 0.8;
+const BUSY_FRACTION_MIN = 0.8;
 /**
  * If streams spent more than this fraction of their sending time blocked on the peer or on local
  * buffers, the measured rate does not count as the network's capacity.
  */
-const HELD_SHARE = 0.2;
+const BLOCKED_FRACTION_MAX = 0.2;
 /**
  * A rate above this fraction of our configured bandwidth limit does not show the network's
  * capacity.
  */
-const LIMIT_SHARE = 0.9;
+const RATE_LIMITED_FRACTION = 0.9;
 const UNKNOWN: Bounds = { least: null, most: null };
 
 export class PathMeter {
@@ -65,8 +65,8 @@ export class PathMeter {
     const resent = facts.segmentsResent - last.facts.segmentsResent;
     return {
       atUs: nowUs,
-      rttUs: roundTrips(facts, acked > 0, isLoaded, pingUs),
-      bytesPerSec: acked === 0 ? UNKNOWN : rates(input, last, acked, isLoaded),
+      rttUs: roundTripBounds(facts, acked > 0, isLoaded, pingUs),
+      bytesPerSec: acked === 0 ? UNKNOWN : measureRates(input, last, acked, isLoaded),
       lossShare: sent > 0 ? Math.max(0, resent) / sent : null,
       jitterUs: acked > 0 ? facts.rttVarUs : null,
     };
@@ -78,7 +78,7 @@ export class PathMeter {
   }
 }
 
-function roundTrips(
+function roundTripBounds(
   facts: BulkPathFacts,
   isUsed: boolean,
   isLoaded: boolean,
@@ -89,7 +89,7 @@ function roundTrips(
   return pingUs === null ? UNKNOWN : { least: pingUs, most: pingUs };
 }
 
-function rates(
+function measureRates(
   { nowUs, facts, limitBytesPerSec }: PathInput,
   last: { readonly nowUs: number; readonly facts: BulkPathFacts },
   acked: number,
@@ -98,9 +98,9 @@ function rates(
   const passedUs = nowUs - last.nowUs;
   const least = (acked / passedUs) * 1e6;
   const busyUs = facts.busyUs - last.facts.busyUs;
-  const heldUs = facts.heldUs - last.facts.heldUs;
-  const isBusy = busyUs >= BUSY_SHARE * passedUs * facts.streams;
-  const isHeld = heldUs > HELD_SHARE * busyUs;
-  const isLimited = limitBytesPerSec > 0 && least >= LIMIT_SHARE * limitBytesPerSec;
-  return { least, most: isLoaded && isBusy && !isHeld && !isLimited ? least : null };
+  const blockedUs = facts.heldUs - last.facts.heldUs;
+  const isBusy = busyUs >= BUSY_FRACTION_MIN * passedUs * facts.streams;
+  const isBlocked = blockedUs > BLOCKED_FRACTION_MAX * busyUs;
+  const isLimited = limitBytesPerSec > 0 && least >= RATE_LIMITED_FRACTION * limitBytesPerSec;
+  return { least, most: isLoaded && isBusy && !isBlocked && !isLimited ? least : null };
 }

@@ -6,7 +6,7 @@ import type { CongestionControl } from '../../ports/transport.ts';
  * The operator's settings for all links. `auto` takes the value from each link's mode, which is a
  * tuning preset such as `datacenter`.
  */
-export interface AskedSettings {
+export interface RequestedSettings {
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
   readonly chunkBytes: number | 'auto';
@@ -75,9 +75,9 @@ const SETTINGS: Readonly<Record<LinkMode, LinkSettings>> = {
   },
 };
 
-export function settingsOf(mode: LinkMode, asked: AskedSettings): LinkSettings {
+export function settingsOf(mode: LinkMode, requested: RequestedSettings): LinkSettings {
   const tuned = SETTINGS[mode];
-  const { streams, chunkBytes, congestionControl } = asked;
+  const { streams, chunkBytes, congestionControl } = requested;
   return {
     ...tuned,
     streams: streams === 'auto' ? tuned.streams : { start: streams, min: streams, max: streams },

@@ -61,7 +61,7 @@ export type ModeSwitchEffect =
   /** The rollback failed too, so the link must be reconnected. */
   | { readonly type: 'restart'; readonly why: string };
 
-interface Work {
+interface ActiveChange {
   readonly change: ModeChange;
   /** The id of the peer's request for this change, or null if this host started the change. */
   readonly attempt: number | null;
@@ -75,8 +75,8 @@ interface Work {
 export class ModeSwitch {
   readonly #timeoutUs: number;
   #mode: LinkMode;
-  #work: Work | null = null;
-  #asking: ModeChange | null = null;
+  #activeChange: ActiveChange | null = null;
+  #requestedChange: ModeChange | null = null;
   #attempt = 0;
   #nowUs = 0;
 
@@ -91,7 +91,7 @@ export class ModeSwitch {
 
   /** No mode change is in progress. */
   get isSteady(): boolean {
-    return this.#work === null && this.#asking === null;
+    return this.#activeChange === null && this.#requestedChange === null;
   }
 
   step(input: ModeSwitchInput): readonly ModeSwitchEffect[] {
@@ -101,7 +101,7 @@ export class ModeSwitch {
         assert(this.isSteady, 'one change at a time');
         return this.#start({ from: this.#mode, ...input }, null);
       case 'applied':
-        return this.#applied(input);
+        return this.#onStepApplied(input);
       case 'told':
         if (input.to !== this.#mode) {
           const change = { from: this.#mode, to: input.to, forced: false, reason: input.reason };
@@ -109,48 +109,60 @@ export class ModeSwitch {
         }
         return [{ type: 'answer', attempt: input.attempt, error: null }];
       case 'answered':
-        if (this.#asking === null || input.attempt !== this.#attempt) return [];
-        return this.#answered(this.#asking, input.error);
+        if (this.#requestedChange === null || input.attempt !== this.#attempt) return [];
+        return this.#onPeerAnswer(this.#requestedChange, input.error);
       case 'late':
-        return this.#asking === null ? [] : this.#answered(this.#asking, 'the peer did not answer');
+        return this.#requestedChange === null
+          ? []
+          : this.#onPeerAnswer(this.#requestedChange, 'the peer did not answer');
       case 'linkLost':
-        this.#asking = null;
+        this.#requestedChange = null;
         return [];
     }
   }
 
   #start(change: ModeChange, attempt: number | null): readonly ModeSwitchEffect[] {
     const { from, to, forced, reason } = change;
-    const kept = { from, to, forced, reason };
-    return this.#go({ change: kept, attempt, steps: MODE_STEPS, mode: to, why: null, done: 0 });
+    const plainChange = { from, to, forced, reason };
+    return this.#applyNextStep({
+      change: plainChange,
+      attempt,
+      steps: MODE_STEPS,
+      mode: to,
+      why: null,
+      done: 0,
+    });
   }
 
-  #go(work: Work): readonly ModeSwitchEffect[] {
+  #applyNextStep(work: ActiveChange): readonly ModeSwitchEffect[] {
     const step = work.steps[work.done];
-    if (step === undefined) return this.#ended(work);
-    this.#work = work;
+    if (step === undefined) return this.#finishChange(work);
+    this.#activeChange = work;
     return [{ type: 'apply', step, mode: work.mode }];
   }
 
-  #applied({ step, error }: ModeSwitchInput & { type: 'applied' }): readonly ModeSwitchEffect[] {
-    const work = this.#work;
+  #onStepApplied({
+    step,
+    error,
+  }: ModeSwitchInput & { type: 'applied' }): readonly ModeSwitchEffect[] {
+    const work = this.#activeChange;
     assert(work !== null && work.steps[work.done] === step, 'the result is for the current step');
-    if (error === null) return this.#go({ ...work, done: work.done + 1 });
+    if (error === null) return this.#applyNextStep({ ...work, done: work.done + 1 });
     if (work.why !== null) {
-      this.#work = null;
+      this.#activeChange = null;
       return [{ type: 'restart', why: `${work.why}; then ${step}: ${error}` }];
     }
     // Roll back, including the step that failed, because it may have been partly applied.
-    return this.#takeBack(work, work.done + 1, `${step}: ${error}`);
+    return this.#rollBack(work, work.done + 1, `${step}: ${error}`);
   }
 
-  #takeBack(work: Work, count: number, why: string): readonly ModeSwitchEffect[] {
+  #rollBack(work: ActiveChange, count: number, why: string): readonly ModeSwitchEffect[] {
     const steps = work.steps.slice(0, count).reverse();
-    return this.#go({ ...work, steps, mode: work.change.from, why, done: 0 });
+    return this.#applyNextStep({ ...work, steps, mode: work.change.from, why, done: 0 });
   }
 
-  #ended({ change, attempt, why }: Work): readonly ModeSwitchEffect[] {
-    this.#work = null;
+  #finishChange({ change, attempt, why }: ActiveChange): readonly ModeSwitchEffect[] {
+    this.#activeChange = null;
     if (why !== null) {
       const answer = attempt === null ? [] : [{ type: 'answer', attempt, error: why } as const];
       return [{ type: 'rolledBack', change, why }, ...answer];
@@ -164,7 +176,7 @@ export class ModeSwitch {
       ];
     }
     this.#attempt += 1;
-    this.#asking = change;
+    this.#requestedChange = change;
     return [
       { type: 'inForce', change },
       { type: 'tell', attempt: this.#attempt, to: change.to, reason: change.reason },
@@ -172,8 +184,8 @@ export class ModeSwitch {
     ];
   }
 
-  #answered(change: ModeChange, error: string | null): readonly ModeSwitchEffect[] {
-    this.#asking = null;
+  #onPeerAnswer(change: ModeChange, error: string | null): readonly ModeSwitchEffect[] {
+    this.#requestedChange = null;
     if (error === null) return [{ type: 'agreed', change }];
     // The peer refused or did not answer, so roll back. Announce the old mode too, because a peer
     // that did not answer may have switched anyway.
@@ -182,11 +194,11 @@ export class ModeSwitch {
     const reason = `rolled back: ${error}`;
     const tell = { type: 'tell', attempt: this.#attempt, to: change.from, reason } as const;
     const work = { change, attempt: null, steps: MODE_STEPS, mode: change.to, why: null, done: 0 };
-    return [tell, ...this.#takeBack(work, MODE_STEPS.length, `the peer: ${error}`)];
+    return [tell, ...this.#rollBack(work, MODE_STEPS.length, `the peer: ${error}`)];
   }
 
   /** Returns the effect that tells the peer the current mode again, for use after a reconnect. */
-  again(): ModeSwitchEffect {
+  resendMode(): ModeSwitchEffect {
     this.#attempt += 1;
     return { type: 'tell', attempt: this.#attempt, to: this.#mode, reason: 'the link is back' };
   }

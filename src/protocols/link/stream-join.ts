@@ -29,13 +29,13 @@ export const NONCE_BYTES = 16;
 const LINK_ID_BYTES = 16;
 
 function linkIdOf(key: JoinKey): Uint8Array {
-  return key.hmac(key.secret, text('dwcp link id')).slice(0, LINK_ID_BYTES);
+  return key.hmac(key.secret, encodeAscii('dwcp link id')).slice(0, LINK_ID_BYTES);
 }
 
 export function makeJoin(key: JoinKey, challenge: Uint8Array, request: JoinRequest): Uint8Array {
   const { node, streamIndex, nonce } = request;
   const linkId = linkIdOf(key);
-  const mac = key.hmac(key.secret, joined(challenge, linkId, request));
+  const mac = key.hmac(key.secret, joinMacInput(challenge, linkId, request));
   return dwcp.StreamJoin.encode({ node, linkId, streamIndex, nonce, mac }).finish();
 }
 
@@ -56,7 +56,7 @@ export function checkJoin(
   challenge: Uint8Array,
   message: Uint8Array,
 ): Outcome<JoinRequest> {
-  const join = decoded(() => dwcp.StreamJoin.decode(message));
+  const join = tryDecode(() => dwcp.StreamJoin.decode(message));
   const refuse = (why: string): Outcome<JoinRequest> =>
     failed(
       new DwcpError(
@@ -78,14 +78,14 @@ export function checkJoin(
     return refuse('it belongs to another control channel');
   }
   const request = { node, streamIndex, nonce };
-  const mac = key.hmac(key.secret, joined(challenge, linkId, request));
+  const mac = key.hmac(key.secret, joinMacInput(challenge, linkId, request));
   if (!equalBytes(mac, Uint8Array.from(join.mac ?? [])))
     return refuse('its MAC is wrong (the authentication code of its handshake)');
   return succeeded(request);
 }
 
 export function makeAccept(key: JoinKey, challenge: Uint8Array, nonce: Uint8Array): Uint8Array {
-  const mac = key.hmac(key.secret, concat(text('dwcp accept'), challenge, nonce));
+  const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
   return dwcp.StreamAccept.encode({ mac }).finish();
 }
 
@@ -95,23 +95,23 @@ export function checkAccept(
   nonce: Uint8Array,
   message: Uint8Array,
 ): boolean {
-  const accept = decoded(() => dwcp.StreamAccept.decode(message));
-  const mac = key.hmac(key.secret, concat(text('dwcp accept'), challenge, nonce));
+  const accept = tryDecode(() => dwcp.StreamAccept.decode(message));
+  const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
   return accept !== null && equalBytes(mac, Uint8Array.from(accept.mac ?? []));
 }
 
 /**
  * The MAC's input. Every field is fixed-length or length-prefixed, so the encoding is unambiguous.
  */
-function joined(challenge: Uint8Array, linkId: Uint8Array, request: JoinRequest): Uint8Array {
-  const node = text(request.node);
+function joinMacInput(challenge: Uint8Array, linkId: Uint8Array, request: JoinRequest): Uint8Array {
+  const node = encodeAscii(request.node);
   const numbers = new Uint8Array(8);
   new DataView(numbers.buffer).setUint32(0, node.length);
   new DataView(numbers.buffer).setUint32(4, request.streamIndex);
-  return concat(text('dwcp join'), challenge, numbers, node, linkId, request.nonce);
+  return concat(encodeAscii('dwcp join'), challenge, numbers, node, linkId, request.nonce);
 }
 
-function decoded<T>(decode: () => T): T | null {
+function tryDecode<T>(decode: () => T): T | null {
   try {
     return decode();
   } catch {
@@ -120,7 +120,7 @@ function decoded<T>(decode: () => T): T | null {
 }
 
 /** Names here are ASCII: node ids and our own labels. */
-function text(value: string): Uint8Array {
+function encodeAscii(value: string): Uint8Array {
   return Uint8Array.from(value, (letter) => letter.charCodeAt(0) & 0xff);
 }
 

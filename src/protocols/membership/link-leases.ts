@@ -26,9 +26,9 @@ export interface LeaseEffect {
 
 interface Lease {
   /** When either end last wanted the link. */
-  wantedUs: number;
+  lastWantedUs: number;
   /** When this host next asks the peer to keep the link open. */
-  sayUs: number;
+  renewAtUs: number;
   /** When the peer starts to count as unreachable. Null while the link is up. */
   overdueUs: number | null;
 }
@@ -38,12 +38,12 @@ interface Lease {
  * to the same host reuse the link.
  */
 const LINGER_US = 20_000_000;
-const SAY_EVERY_US = 5_000_000;
-const UP_WITHIN_US = 3_000_000;
+const RENEW_INTERVAL_US = 5_000_000;
+const CONNECT_TIMEOUT_US = 3_000_000;
 
 export class LinkLeases {
   readonly #leases = new Map<string, Lease>();
-  #wanted: ReadonlySet<string> = new Set();
+  #wantedPeers: ReadonlySet<string> = new Set();
 
   /** The link broke, or did not come up in time. False for a link that is not being dialled. */
   isDown(peer: string, nowUs: number): boolean {
@@ -52,14 +52,14 @@ export class LinkLeases {
 
   step(input: LeaseInput & { readonly nowUs: number }): readonly LeaseEffect[] {
     const { nowUs } = input;
-    if (input.type === 'look') return this.#look(input.wanted, new Set(input.open), nowUs);
+    if (input.type === 'look') return this.#poll(input.wanted, new Set(input.open), nowUs);
     const { peer } = input;
     if (input.type !== 'linkDown') {
-      Object.assign(this.#leaseOf(peer, nowUs), { wantedUs: nowUs, overdueUs: null });
+      Object.assign(this.#leaseOf(peer, nowUs), { lastWantedUs: nowUs, overdueUs: null });
       return [];
     }
-    if (this.#wanted.has(peer)) {
-      Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, sayUs: nowUs });
+    if (this.#wantedPeers.has(peer)) {
+      Object.assign(this.#leaseOf(peer, nowUs), { overdueUs: nowUs, renewAtUs: nowUs });
       return [];
     }
     // The link went down and we do not need it, so close it instead of reconnecting. Otherwise the
@@ -67,24 +67,24 @@ export class LinkLeases {
     return this.#leases.delete(peer) ? [{ type: 'close', peer }] : [];
   }
 
-  #look(
-    wanted: ReadonlySet<string>,
+  #poll(
+    wantedPeers: ReadonlySet<string>,
     open: ReadonlySet<string>,
     nowUs: number,
   ): readonly LeaseEffect[] {
-    this.#wanted = wanted;
+    this.#wantedPeers = wantedPeers;
     const effects: LeaseEffect[] = [];
     for (const peer of this.#leases.keys()) if (!open.has(peer)) this.#leases.delete(peer);
-    for (const peer of wanted) {
+    for (const peer of wantedPeers) {
       if (!open.has(peer)) effects.push({ type: 'open', peer });
       const lease = this.#leaseOf(peer, nowUs);
-      lease.wantedUs = nowUs;
-      if (nowUs < lease.sayUs) continue;
-      lease.sayUs = nowUs + SAY_EVERY_US;
+      lease.lastWantedUs = nowUs;
+      if (nowUs < lease.renewAtUs) continue;
+      lease.renewAtUs = nowUs + RENEW_INTERVAL_US;
       effects.push({ type: lease.overdueUs === null ? 'keep' : 'knock', peer });
     }
     for (const peer of open) {
-      if (nowUs - this.#leaseOf(peer, nowUs).wantedUs < LINGER_US) continue;
+      if (nowUs - this.#leaseOf(peer, nowUs).lastWantedUs < LINGER_US) continue;
       this.#leases.delete(peer);
       effects.push({ type: 'close', peer });
     }
@@ -93,9 +93,9 @@ export class LinkLeases {
 
   #leaseOf(peer: string, nowUs: number): Lease {
     const lease = this.#leases.get(peer) ?? {
-      wantedUs: nowUs,
-      sayUs: nowUs,
-      overdueUs: nowUs + UP_WITHIN_US,
+      lastWantedUs: nowUs,
+      renewAtUs: nowUs,
+      overdueUs: nowUs + CONNECT_TIMEOUT_US,
     };
     this.#leases.set(peer, lease);
     return lease;

@@ -1,8 +1,8 @@
 /** Chooses the peers from which a non-voter tries to read the log. */
-import { rankedBy } from './feeders.ts';
+import { rankFeeders } from './feeders.ts';
 import { nameHash } from './name-hash.ts';
 
-export interface LogSituation {
+export interface LogSourceFacts {
   readonly self: string;
   /** The voters as this host last heard of them. */
   readonly voters: readonly string[];
@@ -31,9 +31,9 @@ export function logSources({
   peers,
   isDown,
   leaderlessUs,
-}: LogSituation): readonly string[] {
+}: LogSourceFacts): readonly string[] {
   const salt = nameHash(self, 0);
-  const inOrder = [...new Set([...feeders, ...rankedBy(self, voters)])];
+  const inOrder = [...new Set([...feeders, ...rankFeeders(self, voters)])];
   const firstGood = inOrder.findIndex((peer) => !isDown(peer));
   const sources = firstGood < 0 ? inOrder : inOrder.slice(0, firstGood + 1);
   const turn = Math.floor(leaderlessUs / SEARCH_TURN_US);

@@ -10,9 +10,9 @@ export interface Member {
   readonly suspicion: Suspicion | null;
 }
 
-const STRENGTH: Readonly<Record<Health, number>> = { alive: 0, suspect: 1, dead: 2 };
+const HEALTH_PRECEDENCE: Readonly<Record<Health, number>> = { alive: 0, suspect: 1, dead: 2 };
 /** A member that we have no update about counts as alive, because it was alive when it joined. */
-const UNHEARD: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
+const DEFAULT_MEMBER: Member = { health: 'alive', incarnation: 0, proof: null, suspicion: null };
 
 export class Members {
   /** Open suspicions, by suspected host. */
@@ -29,7 +29,7 @@ export class Members {
   }
 
   get(host: string): Member {
-    return this.#members.get(host) ?? UNHEARD;
+    return this.#members.get(host) ?? DEFAULT_MEMBER;
   }
 
   isDead(host: string): boolean {
@@ -37,10 +37,10 @@ export class Members {
   }
 
   /** Whether the update overrides what we know, by SWIM's precedence rules. */
-  isNews({ member, health, incarnation }: Statement): boolean {
-    const known = this.get(member);
-    if (incarnation !== known.incarnation) return incarnation > known.incarnation;
-    return STRENGTH[health] > STRENGTH[known.health];
+  isNewer({ member, health, incarnation }: Statement): boolean {
+    const existingMember = this.get(member);
+    if (incarnation !== existingMember.incarnation) return incarnation > existingMember.incarnation;
+    return HEALTH_PRECEDENCE[health] > HEALTH_PRECEDENCE[existingMember.health];
   }
 
   set(host: string, member: Member): void {
@@ -54,7 +54,7 @@ export class Members {
   keepOnly(hosts: ReadonlySet<string>): void {
     for (const host of [...this.#members.keys()]) {
       if (hosts.has(host)) continue;
-      this.set(host, UNHEARD);
+      this.set(host, DEFAULT_MEMBER);
       this.#members.delete(host);
     }
   }

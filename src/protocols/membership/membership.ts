@@ -15,7 +15,7 @@ import type { RandomStream } from '../../ports/random.ts';
 import { Gossip } from './gossip.ts';
 import { incarnationText, isProven } from './incarnation.ts';
 import { Members } from './members.ts';
-import { PROBE_STEPS, type Probe, Turns } from './probe.ts';
+import { PROBE_STEPS, type Probe, ProbeOrder } from './probe.ts';
 import { Rings } from './rings.ts';
 import { CONFIRMATIONS, suspicionTimeoutUs } from './suspicion.ts';
 import type {
@@ -35,33 +35,37 @@ export interface MembershipOptions {
 }
 
 export const INTERVAL_US = 1_000_000;
-const NEWS_US = 200_000;
-const HELPERS = 3;
+const GOSSIP_INTERVAL_US = 200_000;
+const INDIRECT_PROBE_HELPERS = 3;
 /**
  * The cap on this host's Lifeguard "local health" score, which rises when the host itself seems
  * slow. Probe timeouts are multiplied by the score plus one.
  */
-const UNHEALTHY_MAX = 7;
+const LOCAL_HEALTH_SCORE_MAX = 7;
 /**
  * A host that hears from no peer for this many probe intervals considers itself isolated, and
  * declares nobody dead. About three peers would normally have probed it in that time.
  */
-const ALONE_INTERVALS = 3;
+const ISOLATED_AFTER_INTERVALS = 3;
 /**
  * How long two hosts' member table checksums may differ before the hosts exchange full tables.
  * Gossip takes about this long to spread, so a longer difference means a lost update.
  */
-const DIFFERENCE_US = 3_000_000;
+const DIGEST_MISMATCH_GRACE_US = 3_000_000;
 const TABLE_EVERY_US = 10_000_000;
 /**
  * The most updates per table message, since their signatures are verified in one event loop turn.
  */
 const TABLE_STATEMENTS = 64;
 
-type Said<T> = T extends unknown
+type MessageBody<T> = T extends unknown
   ? Omit<T, 'incarnation' | 'proof' | 'digest' | 'statements'>
   : never;
-type Difference = { readonly mine: number; readonly theirs: number; readonly atUs: number };
+type DigestMismatch = {
+  readonly localDigest: number;
+  readonly peerDigest: number;
+  readonly atUs: number;
+};
 
 export class Membership {
   readonly #self: string;
@@ -69,28 +73,28 @@ export class Membership {
   readonly #notary: Notary;
   readonly #members = new Members();
   readonly #gossip = new Gossip();
-  readonly #turns: Turns;
+  readonly #probeOrder: ProbeOrder;
   #rings = new Rings([]);
   #neighbours: readonly string[] = [];
   #probe: Probe | null = null;
   #probeAtUs = 0;
   #sequence = 0;
-  #isTelling = false;
+  #isGossipScheduled = false;
   /**
    * Lifeguard's local health score. It rises with each sign that this host or its network is at
    * fault.
    */
-  #unhealthy = 0;
-  #heardUs = Number.NEGATIVE_INFINITY;
+  #localHealthScore = 0;
+  #lastContactUs = Number.NEGATIVE_INFINITY;
   /** Peers whose last probe failed. A second failure makes them suspect. */
-  readonly #doubted = new Set<string>();
-  readonly #differences = new Map<string, Difference>();
+  readonly #peersWithFailedProbe = new Set<string>();
+  readonly #digestMismatches = new Map<string, DigestMismatch>();
   /**
    * Peers whose member table checksum last matched ours. They already have the signature of our
    * incarnation number, so messages to them omit it.
    */
-  readonly #agreeing = new Set<string>();
-  #tableUs = Number.NEGATIVE_INFINITY;
+  readonly #peersWithSameDigest = new Set<string>();
+  #lastTableRequestUs = Number.NEGATIVE_INFINITY;
   #hasTable = false;
   #nowUs = 0;
   #effects: MembershipEffect[] = [];
@@ -98,9 +102,9 @@ export class Membership {
   constructor({ self, incarnation, random, notary }: MembershipOptions) {
     this.#notary = notary;
     this.#self = self;
-    this.#be(incarnation);
+    this.#setOwnIncarnation(incarnation);
     this.#random = random;
-    this.#turns = new Turns(random);
+    this.#probeOrder = new ProbeOrder(random);
   }
 
   healthOf(host: string): Health {
@@ -112,7 +116,7 @@ export class Membership {
     return this.#members.digest;
   }
 
-  get suspects(): number {
+  get suspectCount(): number {
     return this.#members.suspicions.size;
   }
 
@@ -121,24 +125,24 @@ export class Membership {
     this.#effects = [];
     switch (input.type) {
       case 'hosts':
-        this.#hostsAre(input.rings);
+        this.#setRings(input.rings);
         break;
       case 'heard':
-        if (this.#rings.hosts.has(input.from)) this.#hear(input.from, input.message);
+        if (this.#rings.hosts.has(input.from)) this.#onMessage(input.from, input.message);
         break;
       case 'linkUp':
         if (this.#neighbours.includes(input.peer)) this.#greet(input.peer);
         break;
       case 'linkDown':
-        this.#turns.hurry(input.peer);
+        this.#probeOrder.prioritize(input.peer);
         break;
       case 'renewed':
-        this.#be(this.#incarnation + 1);
-        this.#tellOfSelf();
+        this.#setOwnIncarnation(this.#incarnation + 1);
+        this.#gossipSelfAlive();
         break;
       case 'timer':
-        if (input.timer === 'news') this.#tellNews();
-        else this.#probeOn();
+        if (input.timer === 'news') this.#sendGossip();
+        else this.#onProbeTimer();
         break;
     }
     return this.#effects;
@@ -148,28 +152,28 @@ export class Membership {
     return this.#members.get(this.#self).incarnation;
   }
 
-  #be(incarnation: number): void {
+  #setOwnIncarnation(incarnation: number): void {
     const proof = this.#notary.sign(incarnationText(this.#self, incarnation));
     this.#members.set(this.#self, { health: 'alive', incarnation, proof, suspicion: null });
-    this.#agreeing.clear();
+    this.#peersWithSameDigest.clear();
   }
 
   /** A statement about the newest incarnation of `member` that is known here. */
-  #about(member: string, health: Health): Statement {
+  #statementAbout(member: string, health: Health): Statement {
     const { incarnation, proof } = this.#members.get(member);
     return { member, health, incarnation, proof };
   }
 
   // ---- neighbours -------------------------------------------------------------------------------
 
-  #hostsAre(rings: Rings): void {
+  #setRings(rings: Rings): void {
     const wasIn = this.#rings.hosts.has(this.#self);
     this.#rings = rings;
-    const own = this.#members.get(this.#self);
+    const ownMember = this.#members.get(this.#self);
     this.#members.keepOnly(rings.hosts);
-    this.#members.set(this.#self, own);
-    this.#agreeing.clear();
-    this.#lookAround();
+    this.#members.set(this.#self, ownMember);
+    this.#peersWithSameDigest.clear();
+    this.#updateNeighbours();
     if (wasIn || !rings.hosts.has(this.#self)) return;
     this.#hasTable = false;
     // This host has just become a member. Until now no suspected host could send it a refutation,
@@ -178,20 +182,20 @@ export class Membership {
       suspicion.sinceUs = this.#nowUs;
       suspicion.accusers.clear();
     }
-    if (this.#incarnation > 0) this.#tellOfSelf();
-    this.#probeAt(this.#nowUs + this.#random.below(INTERVAL_US));
+    if (this.#incarnation > 0) this.#gossipSelfAlive();
+    this.#scheduleProbe(this.#nowUs + this.#random.below(INTERVAL_US));
   }
 
-  #lookAround(): void {
+  #updateNeighbours(): void {
     const isDead = (host: string): boolean => this.#members.isDead(host);
     const neighbours = this.#rings.neighboursOf(this.#self, isDead);
-    this.#turns.hostsAre(this.#rings.probedBy(this.#self, isDead));
+    this.#probeOrder.setHosts(this.#rings.probeTargetsOf(this.#self, isDead));
     const isSame = neighbours.join() === this.#neighbours.join();
     if (isSame) return;
     this.#neighbours = neighbours;
-    this.#gossip.neighboursAre(neighbours);
-    for (const host of this.#differences.keys()) {
-      if (!neighbours.includes(host)) this.#differences.delete(host);
+    this.#gossip.setNeighbours(neighbours);
+    for (const host of this.#digestMismatches.keys()) {
+      if (!neighbours.includes(host)) this.#digestMismatches.delete(host);
     }
     this.#effects.push({ type: 'neighbours', hosts: neighbours });
   }
@@ -200,28 +204,28 @@ export class Membership {
    * Pings a peer, including any suspicion or death that we have recorded, so that it can refute it.
    */
   #greet(peer: string): void {
-    this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#charges(peer));
+    this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#suspicionsAbout(peer));
     if (!this.#hasTable) this.#sendTable(peer, true);
   }
 
   // ---- probing ----------------------------------------------------------------------------------
 
   get #intervalUs(): number {
-    return INTERVAL_US * (this.#unhealthy + 1);
+    return INTERVAL_US * (this.#localHealthScore + 1);
   }
 
-  #probeAt(atUs: number): void {
+  #scheduleProbe(atUs: number): void {
     this.#probeAtUs = atUs;
     this.#effects.push({ type: 'setTimer', timer: 'probe', atUs });
   }
 
-  #probeOn(): void {
+  #onProbeTimer(): void {
     const lateUs = this.#nowUs - this.#probeAtUs;
-    if (lateUs > INTERVAL_US / 2) this.#overslept(lateUs);
+    if (lateUs > INTERVAL_US / 2) this.#onLateTimer(lateUs);
     const probe = this.#probe;
     const step = PROBE_STEPS[probe?.step ?? 0];
-    if (probe !== null && step !== undefined && !probe.isAnswered) return this.#ask(probe);
-    if (probe !== null) this.#judge(probe);
+    if (probe !== null && step !== undefined && !probe.isAnswered) return this.#sendProbe(probe);
+    if (probe !== null) this.#concludeProbe(probe);
     this.#declareDeaths();
     this.#beginProbe();
   }
@@ -230,24 +234,24 @@ export class Membership {
    * Handles a timer that fired very late because this process was stalled. Replies may be waiting
    * unread, so the current probe is dropped and the suspicion timeouts are extended.
    */
-  #overslept(lateUs: number): void {
-    this.#feel(1);
+  #onLateTimer(lateUs: number): void {
+    this.#adjustLocalHealth(1);
     this.#probe = null;
-    this.#heardUs = Math.min(this.#nowUs, this.#heardUs + lateUs);
+    this.#lastContactUs = Math.min(this.#nowUs, this.#lastContactUs + lateUs);
     for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += lateUs;
   }
 
   #beginProbe(): void {
     const intervalUs = this.#intervalUs;
-    let target = this.#turns.next();
+    let target = this.#probeOrder.next();
     if (target !== null && this.#members.isDead(target)) {
       // Ping a dead host once in case it is back, without waiting for a reply.
       this.#greet(target);
-      target = this.#turns.next();
+      target = this.#probeOrder.next();
     }
     if (target === null || this.#members.isDead(target)) {
       this.#probe = null;
-      return this.#probeAt(this.#nowUs + intervalUs);
+      return this.#scheduleProbe(this.#nowUs + intervalUs);
     }
     this.#sequence += 1;
     const probe: Probe = {
@@ -258,10 +262,10 @@ export class Membership {
       helpers: null,
       step: 0,
       isAnswered: false,
-      isHeard: false,
+      hasHelperAcked: false,
     };
     this.#probe = probe;
-    this.#ask(probe);
+    this.#sendProbe(probe);
   }
 
   #helpersFor(target: string): readonly string[] {
@@ -269,16 +273,16 @@ export class Membership {
     const known = this.#rings.neighboursOf(target, isDead);
     const both = known.filter((host) => this.#neighbours.includes(host) && !isDead(host));
     const helpers: string[] = [];
-    while (helpers.length < HELPERS && both.length > 0) {
+    while (helpers.length < INDIRECT_PROBE_HELPERS && both.length > 0) {
       helpers.push(...both.splice(this.#random.below(both.length), 1));
     }
     return helpers;
   }
 
-  #ask(probe: Probe): void {
+  #sendProbe(probe: Probe): void {
     const { target, sequence, startedUs, intervalUs } = probe;
     if (PROBE_STEPS[probe.step]?.by === 'self') {
-      this.#send(target, { type: 'ping', sequence, origin: null }, this.#charges(target));
+      this.#send(target, { type: 'ping', sequence, origin: null }, this.#suspicionsAbout(target));
     } else {
       probe.helpers ??= this.#helpersFor(target);
       for (const helper of probe.helpers)
@@ -286,71 +290,78 @@ export class Membership {
     }
     probe.step += 1;
     const { share } = PROBE_STEPS[probe.step] ?? { share: 1 };
-    this.#probeAt(startedUs + Math.round(share * intervalUs));
+    this.#scheduleProbe(startedUs + Math.round(share * intervalUs));
   }
 
-  #judge({ target, isAnswered, isHeard }: Probe): void {
+  #concludeProbe({ target, isAnswered, hasHelperAcked }: Probe): void {
     if (isAnswered) {
-      this.#feel(-1);
-      this.#doubted.delete(target);
+      this.#adjustLocalHealth(-1);
+      this.#peersWithFailedProbe.delete(target);
       if (!this.#hasTable) this.#sendTable(target, true);
       return;
     }
-    if (!isHeard) this.#feel(1);
-    this.#turns.hurry(target);
-    if (this.#doubted.has(target)) this.#accuse(target);
-    else if (this.#rings.hosts.has(target)) this.#doubted.add(target);
+    if (!hasHelperAcked) this.#adjustLocalHealth(1);
+    this.#probeOrder.prioritize(target);
+    if (this.#peersWithFailedProbe.has(target)) this.#markSuspect(target);
+    else if (this.#rings.hosts.has(target)) this.#peersWithFailedProbe.add(target);
   }
 
-  #accuse(member: string): void {
+  #markSuspect(member: string): void {
     if (this.#members.isDead(member) || !this.#rings.hosts.has(member)) return;
-    this.#take({ ...this.#about(member, 'suspect'), accuser: this.#self }, null);
+    this.#applyStatement({ ...this.#statementAbout(member, 'suspect'), accuser: this.#self }, null);
   }
 
   #declareDeaths(): void {
-    if (this.suspects === 0) return;
+    if (this.suspectCount === 0) return;
     // A removed host receives no refutations, so it must not declare anyone dead.
     if (!this.#rings.hosts.has(this.#self)) return;
-    if (this.#nowUs - this.#heardUs > ALONE_INTERVALS * this.#intervalUs) return;
+    if (this.#nowUs - this.#lastContactUs > ISOLATED_AFTER_INTERVALS * this.#intervalUs) return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;
       const waitUs = suspicionTimeoutUs(this.#rings.hosts.size, accusers.size, this.#intervalUs);
       if (this.#nowUs - sinceUs < waitUs) continue;
-      this.#take(this.#about(member, 'dead'), null);
+      this.#applyStatement(this.#statementAbout(member, 'dead'), null);
     }
   }
 
-  #feel(worse: number): void {
-    this.#unhealthy = Math.min(UNHEALTHY_MAX, Math.max(0, this.#unhealthy + worse));
+  #adjustLocalHealth(delta: number): void {
+    this.#localHealthScore = Math.min(
+      LOCAL_HEALTH_SCORE_MAX,
+      Math.max(0, this.#localHealthScore + delta),
+    );
   }
 
   // ---- receiving --------------------------------------------------------------------------------
 
-  #hear(from: string, message: MembershipMessage): void {
-    this.#heardUs = this.#nowUs;
+  #onMessage(from: string, message: MembershipMessage): void {
+    this.#lastContactUs = this.#nowUs;
     const { incarnation, proof } = message;
-    this.#take({ member: from, health: 'alive', incarnation, proof }, from);
+    this.#applyStatement({ member: from, health: 'alive', incarnation, proof }, from);
     const isTable = message.type === 'table';
     for (const statement of message.statements) {
-      this.#gossip.knows(from, statement);
-      this.#take(isTable ? this.#doubtful(statement) : statement, from);
+      this.#gossip.dropKnownUpdate(from, statement);
+      this.#applyStatement(isTable ? this.#downgradeToSuspect(statement) : statement, from);
     }
-    if (message.digest === this.digest) this.#agreeing.add(from);
-    else this.#agreeing.delete(from);
+    if (message.digest === this.digest) this.#peersWithSameDigest.add(from);
+    else this.#peersWithSameDigest.delete(from);
     switch (message.type) {
       case 'ping':
-        this.#compare(from, message.digest);
-        return this.#answer(from, message.sequence, message.origin);
+        this.#compareDigest(from, message.digest);
+        return this.#sendAck(from, message.sequence, message.origin);
       case 'ack':
-        this.#compare(from, message.digest);
-        return this.#answered(from, message);
+        this.#compareDigest(from, message.digest);
+        return this.#onAck(from, message);
       case 'ask': {
         const { member, sequence } = message;
         this.#send(from, { type: 'asked', sequence });
-        return this.#send(member, { type: 'ping', sequence, origin: from }, this.#charges(member));
+        return this.#send(
+          member,
+          { type: 'ping', sequence, origin: from },
+          this.#suspicionsAbout(member),
+        );
       }
       case 'asked':
-        if (message.sequence === this.#probe?.sequence) this.#probe.isHeard = true;
+        if (message.sequence === this.#probe?.sequence) this.#probe.hasHelperAcked = true;
         return;
       case 'table':
         this.#hasTable = true;
@@ -361,37 +372,41 @@ export class Membership {
     }
   }
 
-  #answer(from: string, sequence: number, origin: string | null): void {
-    this.#send(from, { type: 'ack', sequence, origin }, this.#charges(from));
+  #sendAck(from: string, sequence: number, origin: string | null): void {
+    this.#send(from, { type: 'ack', sequence, origin }, this.#suspicionsAbout(from));
   }
 
-  #answered(from: string, message: MembershipMessage & { type: 'ack' }): void {
+  #onAck(from: string, message: MembershipMessage & { type: 'ack' }): void {
     const { sequence, origin } = message;
     if (origin !== null && origin !== this.#self) {
-      return this.#send(origin, { type: 'ack', sequence, origin }, [this.#about(from, 'alive')]);
+      return this.#send(origin, { type: 'ack', sequence, origin }, [
+        this.#statementAbout(from, 'alive'),
+      ]);
     }
     const probe = this.#probe;
     if (probe === null || probe.sequence !== sequence || probe.isAnswered) return;
     probe.isAnswered = true;
-    this.#probeAt(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
+    this.#scheduleProbe(Math.max(this.#nowUs, probe.startedUs + probe.intervalUs));
   }
 
   /**
    * Our record that `host` is suspect or dead, if any. It is attached to messages to `host`, so
    * that a live host can refute it.
    */
-  #charges(host: string): readonly Statement[] {
+  #suspicionsAbout(host: string): readonly Statement[] {
     const { health, suspicion } = this.#members.get(host);
     if (health === 'alive') return [];
     const [accuser] = suspicion?.accusers ?? [];
-    return [{ ...this.#about(host, health), ...(accuser === undefined ? {} : { accuser }) }];
+    return [
+      { ...this.#statementAbout(host, health), ...(accuser === undefined ? {} : { accuser }) },
+    ];
   }
 
   /**
    * Treats a peer's claim that a member is `dead` as only `suspect`, until the member has had time
    * to refute it. Used for a peer's full member table, since that peer may have been partitioned.
    */
-  #doubtful(statement: Statement): Statement {
+  #downgradeToSuspect(statement: Statement): Statement {
     const { member, health } = statement;
     if (health !== 'dead' || member === this.#self) return statement;
     const { suspicion } = this.#members.get(member);
@@ -400,14 +415,14 @@ export class Membership {
     return hadTime ? statement : { ...statement, health: 'suspect' };
   }
 
-  #take(statement: Statement, from: string | null): void {
+  #applyStatement(statement: Statement, from: string | null): void {
     const { member, health, incarnation, accuser } = statement;
-    if (member === this.#self) return this.#object(statement);
+    if (member === this.#self) return this.#refute(statement);
     if (!this.#rings.hosts.has(member)) return;
     const known = this.#members.get(member);
-    if (!this.#members.isNews(statement)) {
+    if (!this.#members.isNewer(statement)) {
       const isSame = known.health === 'suspect' && health === 'suspect';
-      if (isSame && known.incarnation === incarnation) this.#confirm(statement, from);
+      if (isSame && known.incarnation === incarnation) this.#confirmSuspicion(statement, from);
       return;
     }
     const isRaised = incarnation > known.incarnation;
@@ -416,83 +431,83 @@ export class Membership {
     const accusers = new Set(accuser === undefined ? [] : [accuser]);
     const suspicion = health === 'suspect' ? { sinceUs: this.#nowUs, accusers } : null;
     this.#members.set(member, { health, incarnation, proof, suspicion });
-    this.#doubted.delete(member);
-    if (health === 'suspect') this.#turns.hurry(member);
-    this.#tell(statement, from);
+    this.#peersWithFailedProbe.delete(member);
+    if (health === 'suspect') this.#probeOrder.prioritize(member);
+    this.#queueGossip(statement, from);
     if (health === known.health) return;
     this.#effects.push({ type: 'changed', member, health, incarnation });
-    if (health === 'dead' || known.health === 'dead') this.#lookAround();
+    if (health === 'dead' || known.health === 'dead') this.#updateNeighbours();
   }
 
-  #confirm(statement: Statement, from: string | null): void {
+  #confirmSuspicion(statement: Statement, from: string | null): void {
     const { member, accuser } = statement;
     const accusers = this.#members.suspicions.get(member)?.accusers;
     if (accuser === undefined || accusers === undefined || accusers.has(accuser)) return;
     const isNeeded = accusers.size <= CONFIRMATIONS;
     // Always record our own accusation, because only an accuser may declare the member dead.
     if (isNeeded || accuser === this.#self) accusers.add(accuser);
-    if (isNeeded) this.#tell(statement, from);
+    if (isNeeded) this.#queueGossip(statement, from);
   }
 
   /**
    * Refutes a claim that this host is suspect or dead, or has a higher incarnation than it knows
    * of.
    */
-  #object(statement: Statement): void {
+  #refute(statement: Statement): void {
     const { health, incarnation } = statement;
     if (incarnation < this.#incarnation) return;
     if (health === 'alive' && incarnation === this.#incarnation) return;
     if (incarnation > this.#incarnation && !isProven(this.#notary, statement)) return;
-    this.#be(incarnation + 1);
-    if (health !== 'alive') this.#feel(1);
-    this.#tellOfSelf();
+    this.#setOwnIncarnation(incarnation + 1);
+    if (health !== 'alive') this.#adjustLocalHealth(1);
+    this.#gossipSelfAlive();
   }
 
   // ---- gossip -----------------------------------------------------------------------------------
 
-  #tellOfSelf(): void {
-    this.#tell(this.#about(this.#self, 'alive'), null);
+  #gossipSelfAlive(): void {
+    this.#queueGossip(this.#statementAbout(this.#self, 'alive'), null);
   }
 
-  #tell(statement: Statement, heardFrom: string | null): void {
+  #queueGossip(statement: Statement, receivedFrom: string | null): void {
     // Attach the member's signature from our own table, which we have verified, and not the one
     // that came with the statement.
     const { proof } = this.#members.get(statement.member);
-    this.#gossip.add({ ...statement, proof }, heardFrom);
-    if (this.#isTelling || this.#gossip.isEmpty) return;
-    this.#isTelling = true;
-    const atUs = this.#nowUs + NEWS_US;
+    this.#gossip.add({ ...statement, proof }, receivedFrom);
+    if (this.#isGossipScheduled || this.#gossip.isEmpty) return;
+    this.#isGossipScheduled = true;
+    const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
     this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
   }
 
-  #tellNews(): void {
+  #sendGossip(): void {
     for (const [neighbour, statements] of this.#gossip.take()) {
       this.#send(neighbour, { type: 'news' }, statements);
     }
-    this.#isTelling = !this.#gossip.isEmpty;
-    const atUs = this.#nowUs + NEWS_US;
-    if (this.#isTelling) this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
+    this.#isGossipScheduled = !this.#gossip.isEmpty;
+    const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
+    if (this.#isGossipScheduled) this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
   }
 
   /** Anti-entropy: if the digests keep differing, an update was lost, so exchange full tables. */
-  #compare(peer: string, theirs: number): void {
-    const mine = this.#members.digest;
-    if (mine === theirs) return void this.#differences.delete(peer);
-    const seen = this.#differences.get(peer);
-    if (seen?.mine !== mine || seen.theirs !== theirs) {
+  #compareDigest(peer: string, peerDigest: number): void {
+    const localDigest = this.#members.digest;
+    if (localDigest === peerDigest) return void this.#digestMismatches.delete(peer);
+    const seen = this.#digestMismatches.get(peer);
+    if (seen?.localDigest !== localDigest || seen.peerDigest !== peerDigest) {
       if (this.#neighbours.includes(peer)) {
-        this.#differences.set(peer, { mine, theirs, atUs: this.#nowUs });
+        this.#digestMismatches.set(peer, { localDigest, peerDigest, atUs: this.#nowUs });
       }
       return;
     }
-    if (this.#nowUs - seen.atUs < DIFFERENCE_US) return;
-    if (this.#nowUs - this.#tableUs < TABLE_EVERY_US) return;
-    this.#differences.delete(peer);
+    if (this.#nowUs - seen.atUs < DIGEST_MISMATCH_GRACE_US) return;
+    if (this.#nowUs - this.#lastTableRequestUs < TABLE_EVERY_US) return;
+    this.#digestMismatches.delete(peer);
     this.#sendTable(peer, true);
   }
 
   #sendTable(to: string, wantsAnswer: boolean): void {
-    if (wantsAnswer) this.#tableUs = this.#nowUs;
+    if (wantsAnswer) this.#lastTableRequestUs = this.#nowUs;
     const statements = this.#members.statements();
     for (let at = 0; at === 0 || at < statements.length; at += TABLE_STATEMENTS) {
       const isLast = at + TABLE_STATEMENTS >= statements.length;
@@ -501,10 +516,14 @@ export class Membership {
     }
   }
 
-  #send(to: string, said: Said<MembershipMessage>, statements: readonly Statement[] = []): void {
-    const proof = this.#agreeing.has(to) ? null : this.#members.get(this.#self).proof;
+  #send(
+    to: string,
+    body: MessageBody<MembershipMessage>,
+    statements: readonly Statement[] = [],
+  ): void {
+    const proof = this.#peersWithSameDigest.has(to) ? null : this.#members.get(this.#self).proof;
     const head = { incarnation: this.#incarnation, proof, digest: this.digest, statements };
     // `Object.assign` is used because it is faster in V8 than spreading both objects.
-    this.#effects.push({ type: 'send', to, message: Object.assign(head, said) });
+    this.#effects.push({ type: 'send', to, message: Object.assign(head, body) });
   }
 }

@@ -27,31 +27,31 @@ export interface Probe {
   /**
    * A peer acknowledged our request for an indirect ping, which shows that our own network works.
    */
-  isHeard: boolean;
+  hasHelperAcked: boolean;
 }
 
 /**
  * Picks probe targets round-robin, in a new random order each round, so probes do not synchronize.
  */
-export class Turns {
+export class ProbeOrder {
   readonly #random: RandomStream;
   #hosts: readonly string[] = [];
-  #left: string[] = [];
+  #remainingHosts: string[] = [];
   readonly #urgent = new Set<string>();
 
   constructor(random: RandomStream) {
     this.#random = random;
   }
 
-  hostsAre(hosts: readonly string[]): void {
+  setHosts(hosts: readonly string[]): void {
     this.#hosts = hosts;
-    const isHere = (host: string): boolean => hosts.includes(host);
-    this.#left = this.#left.filter(isHere);
-    for (const host of this.#urgent) if (!isHere(host)) this.#urgent.delete(host);
+    const isTarget = (host: string): boolean => hosts.includes(host);
+    this.#remainingHosts = this.#remainingHosts.filter(isTarget);
+    for (const host of this.#urgent) if (!isTarget(host)) this.#urgent.delete(host);
   }
 
   /** Probes `host` next, ahead of its turn. Ignored if it is not one of our probe targets. */
-  hurry(host: string): void {
+  prioritize(host: string): void {
     if (this.#hosts.includes(host)) this.#urgent.add(host);
   }
 
@@ -60,9 +60,9 @@ export class Turns {
       this.#urgent.delete(host);
       return host;
     }
-    if (this.#left.length === 0) this.#left = [...this.#hosts];
-    if (this.#left.length === 0) return null;
-    const [next] = this.#left.splice(this.#random.below(this.#left.length), 1);
+    if (this.#remainingHosts.length === 0) this.#remainingHosts = [...this.#hosts];
+    if (this.#remainingHosts.length === 0) return null;
+    const [next] = this.#remainingHosts.splice(this.#random.below(this.#remainingHosts.length), 1);
     return next ?? null;
   }
 }

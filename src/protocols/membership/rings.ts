@@ -7,7 +7,7 @@
  */
 import { nameHash } from './name-hash.ts';
 
-const PROBED_REACH = 3;
+const PROBED_HOSTS_PER_SIDE = 3;
 const SHORTCUT_RINGS = [1, 2, 3] as const;
 
 interface Ring {
@@ -17,12 +17,12 @@ interface Ring {
 
 export class Rings {
   readonly hosts: ReadonlySet<string>;
-  readonly #first: Ring;
+  readonly #primaryRing: Ring;
   readonly #shortcuts: readonly Ring[];
 
   constructor(hosts: Iterable<string>) {
     this.hosts = new Set(hosts);
-    this.#first = ringOf(this.hosts, 0);
+    this.#primaryRing = ringOf(this.hosts, 0);
     this.#shortcuts = SHORTCUT_RINGS.map((number) => ringOf(this.hosts, number));
   }
 
@@ -30,14 +30,14 @@ export class Rings {
    * The hosts that `host` probes. Dead hosts don't count towards the three per side, but are
    * included because they may come back.
    */
-  probedBy(host: string, isDead: (host: string) => boolean): readonly string[] {
-    return [...new Set(around(this.#first, host, PROBED_REACH, isDead))];
+  probeTargetsOf(host: string, isDead: (host: string) => boolean): readonly string[] {
+    return [...new Set(nearestOnRing(this.#primaryRing, host, PROBED_HOSTS_PER_SIDE, isDead))];
   }
 
   /** All neighbours of `host`, including those that it probes. */
   neighboursOf(host: string, isDead: (host: string) => boolean): readonly string[] {
-    const far = this.#shortcuts.flatMap((ring) => around(ring, host, 1, isDead));
-    return [...new Set([...this.probedBy(host, isDead), ...far])];
+    const far = this.#shortcuts.flatMap((ring) => nearestOnRing(ring, host, 1, isDead));
+    return [...new Set([...this.probeTargetsOf(host, isDead), ...far])];
   }
 }
 
@@ -48,7 +48,7 @@ function ringOf(hosts: ReadonlySet<string>, number: number): Ring {
   return { order, places: new Map(order.map((host, at) => [host, at])) };
 }
 
-function around(
+function nearestOnRing(
   { order, places }: Ring,
   host: string,
   reach: number,
@@ -57,10 +57,12 @@ function around(
   const start = places.get(host);
   if (start === undefined) return [];
   const found: string[] = [];
-  for (const way of [1, -1]) {
+  for (const direction of [1, -1]) {
     let living = 0;
     for (let step = 1; step < order.length && living < reach; step += 1) {
-      const other = order[(start + way * step + order.length * step) % order.length] as string;
+      const other = order[
+        (start + direction * step + order.length * step) % order.length
+      ] as string;
       const dead = isDead(other);
       if (!dead) living += 1;
       // Of a long run of dead hosts, probing the first few is enough to notice when they return.

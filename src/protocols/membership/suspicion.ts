@@ -11,18 +11,18 @@ export interface Suspicion {
 /** The timeout reaches its minimum with this many confirmations, not counting the first accuser. */
 export const CONFIRMATIONS = 2;
 
-const FACTOR = 4;
-const MAX_FACTOR = 6;
+const MIN_TIMEOUT_FACTOR = 4;
+const MAX_TIMEOUT_FACTOR = 6;
 
 /**
  * Lifeguard's formula (Dadgar, Phillips, Currey: arXiv 1707.00788). `hosts` is the cluster size.
  */
 export function suspicionTimeoutUs(hosts: number, accusers: number, intervalUs: number): number {
-  const least = FACTOR * Math.max(1, Math.log10(hosts)) * intervalUs;
-  const wanted = Math.min(CONFIRMATIONS, Math.max(0, hosts - 2));
+  const least = MIN_TIMEOUT_FACTOR * Math.max(1, Math.log10(hosts)) * intervalUs;
+  const requiredConfirmations = Math.min(CONFIRMATIONS, Math.max(0, hosts - 2));
   const confirmed = Math.max(0, accusers - 1);
-  if (confirmed >= wanted) return Math.ceil(least);
-  const most = MAX_FACTOR * least;
-  const share = Math.log(confirmed + 1) / Math.log(wanted + 1);
+  if (confirmed >= requiredConfirmations) return Math.ceil(least);
+  const most = MAX_TIMEOUT_FACTOR * least;
+  const share = Math.log(confirmed + 1) / Math.log(requiredConfirmations + 1);
   return Math.ceil(most - (most - least) * share);
 }

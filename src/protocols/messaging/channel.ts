@@ -35,19 +35,19 @@ export const TICK_US = 1_000_000;
 const LINK_WAIT_TICKS = 10;
 
 const { Kind } = dwcp.ActorRecord;
-const FULL = refusal('ERR_DWCP_LIMIT', `the send queue is full (${QUEUE_BOUNDS})`);
-const NO_ROOM_FOR_REPLY = refusal(
+const QUEUE_FULL = refusal('ERR_DWCP_LIMIT', `the send queue is full (${QUEUE_BOUNDS})`);
+const NO_CAPACITY_FOR_REPLY = refusal(
   'ERR_DWCP_LIMIT',
-  `it was handled, but for its reply ${FULL.why}`,
+  `it was handled, but for its reply ${QUEUE_FULL.why}`,
 );
 const NO_LINK = refusal('ERR_DWCP_PEER_UNREACHABLE', `no link came up in ${LINK_WAIT_TICKS} s`);
 export const NO_HOST: Refusal = refusal('ERR_DWCP_PEER_UNKNOWN', 'this host knows no such peer');
 const LINK_LOST = refusal('ERR_DWCP_PEER_UNREACHABLE', 'the link broke; it may have been handled');
-const OLDER = refusal(
+const PEER_TOO_OLD = refusal(
   'ERR_DWCP_FEATURE',
   'that host runs an older release of dwcp, without actors',
 );
-const BROKEN = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
+const MALFORMED_FRAME = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
 
 export class ActorChannel {
   readonly #phase = new Phases<Phase>('an actor channel', TRANSITIONS, 'down');
@@ -63,7 +63,7 @@ export class ActorChannel {
 
   step(input: ChannelInput, nowUs: number): readonly ChannelEffect[] {
     this.#window.advance(nowUs);
-    const effects = this.#react(input);
+    const effects = this.#handleInput(input);
     while (this.#phase.current === 'up') {
       const frame = this.#window.write(this.#queue);
       if (frame === null) break;
@@ -72,7 +72,7 @@ export class ActorChannel {
     return effects;
   }
 
-  #react(input: ChannelInput): ChannelEffect[] {
+  #handleInput(input: ChannelInput): ChannelEffect[] {
     switch (input.type) {
       case 'send':
         return this.#send(input.subject, input.payload);
@@ -86,7 +86,7 @@ export class ActorChannel {
       case 'linkUp':
         // A link repeats its reports while the node's mailbox is full.
         if (!this.#phase.is('down')) return [];
-        if (!input.hasActors) return this.#end('older', OLDER);
+        if (!input.hasActors) return this.#end('older', PEER_TOO_OLD);
         this.#phase.enter('up');
         this.#session += 1;
         this.#window = new Window();
@@ -102,29 +102,29 @@ export class ActorChannel {
   }
 
   #send(subject: Subject, payload: Uint8Array): ChannelEffect[] {
-    if (this.#phase.is('older')) return [{ type: 'answered', subject, answer: OLDER }];
-    if (this.#phase.is('broken')) return [{ type: 'answered', subject, answer: BROKEN }];
-    const record = encoded({ ...subject, payload });
+    if (this.#phase.is('older')) return [{ type: 'answered', subject, answer: PEER_TOO_OLD }];
+    if (this.#phase.is('broken')) return [{ type: 'answered', subject, answer: MALFORMED_FRAME }];
+    const record = encodeRecord({ ...subject, payload });
     if (this.#queue.offer({ record, subject, tick: this.#tick })) return [];
-    return [{ type: 'answered', subject, answer: FULL }];
+    return [{ type: 'answered', subject, answer: QUEUE_FULL }];
   }
 
   #answer(subject: Subject, answer: Answer): void {
     const offer = (fields: dwcp.IActorRecord, share: number): boolean => {
-      const record = encoded({ actor: subject.actor, ask: subject.ask, ...fields });
+      const record = encodeRecord({ actor: subject.actor, ask: subject.ask, ...fields });
       return this.#queue.offer({ record, subject: null, tick: this.#tick }, share);
     };
     const isReply = answer instanceof Uint8Array;
     if (isReply && offer({ kind: Kind.REPLY, payload: answer }, 1)) return;
     // A full queue still has room to refuse an ask, which would otherwise have to time out.
     const share = subject.ask === TELL ? 1 : 2;
-    offer({ kind: Kind.REFUSAL, ...(isReply ? NO_ROOM_FOR_REPLY : answer) }, share);
+    offer({ kind: Kind.REFUSAL, ...(isReply ? NO_CAPACITY_FOR_REPLY : answer) }, share);
   }
 
   #read(frame: Uint8Array): ChannelEffect[] {
     const records = this.#window.read(frame);
     if (records === null || records.some(({ actor }) => actor.length > NAME_LENGTH_MAX)) {
-      return this.#end('broken', BROKEN);
+      return this.#end('broken', MALFORMED_FRAME);
     }
     return records.flatMap((record): ChannelEffect[] => {
       const { kind, actor, ask, payload, code, why, role, isPermanent } = record;
@@ -150,7 +150,7 @@ export class ActorChannel {
   }
 }
 
-function encoded(record: dwcp.IActorRecord): Uint8Array {
+function encodeRecord(record: dwcp.IActorRecord): Uint8Array {
   return dwcp.ActorRecord.encode(record).finish();
 }
 

@@ -28,8 +28,12 @@ export interface Refusal {
 
 /** Bounds the text, and takes a code that this release does not know as `ERR_DWCP_PROTOCOL`. */
 export function refusal(code: string, why: string, isPermanent = false): Refusal {
-  const known = Object.hasOwn(HINTS, code) ? (code as Refusal['code']) : 'ERR_DWCP_PROTOCOL';
-  return { code: known, why: why.slice(0, WHY_LENGTH_MAX), ...(isPermanent && { isPermanent }) };
+  const knownCode = Object.hasOwn(HINTS, code) ? (code as Refusal['code']) : 'ERR_DWCP_PROTOCOL';
+  return {
+    code: knownCode,
+    why: why.slice(0, WHY_LENGTH_MAX),
+    ...(isPermanent && { isPermanent }),
+  };
 }
 
 export function refusalError(actor: string, host: string, cause: Refusal): DwcpError {

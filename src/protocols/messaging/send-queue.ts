@@ -1,7 +1,7 @@
 /** The encoded records that wait for the link to one host, or for room in its window. */
 import { QUEUE_BYTES_MAX, QUEUE_LENGTH_MAX, type Subject } from './types.ts';
 
-export interface Queued {
+export interface QueuedRecord {
   readonly record: Uint8Array;
   /** Null for an answer, whose loss nobody on this host needs to hear of. */
   readonly subject: Subject | null;
@@ -10,7 +10,7 @@ export interface Queued {
 }
 
 export class SendQueue {
-  readonly #queued: Queued[] = [];
+  readonly #queued: QueuedRecord[] = [];
   #bytes = 0;
   /** How much of the first record has been cut off already. */
   #offset = 0;
@@ -24,7 +24,7 @@ export class SendQueue {
   }
 
   /** Returns false if the queue is full. `share` scales its bounds. */
-  offer(queued: Queued, share = 1): boolean {
+  offer(queued: QueuedRecord, share = 1): boolean {
     const bytes = this.#bytes + queued.record.length;
     if (this.#queued.length >= QUEUE_LENGTH_MAX * share || bytes > QUEUE_BYTES_MAX * share) {
       return false;
@@ -35,8 +35,8 @@ export class SendQueue {
   }
 
   /** Takes up to `bytesMax` of the first record. The queue must not be empty. */
-  cut(bytesMax: number): { readonly piece: Uint8Array; readonly isCut: boolean } {
-    const { record } = this.#queued[0] as Queued;
+  takePiece(bytesMax: number): { readonly piece: Uint8Array; readonly isCut: boolean } {
+    const { record } = this.#queued[0] as QueuedRecord;
     const piece = record.subarray(this.#offset, this.#offset + bytesMax);
     this.#offset += piece.length;
     const isCut = this.#offset < record.length;
@@ -45,13 +45,16 @@ export class SendQueue {
   }
 
   /** Removes and returns the records that were queued at or before `tick`. */
-  expire(tick: number): readonly Queued[] {
-    const kept = this.#queued.findIndex((queued) => queued.tick > tick);
-    return kept === 0 ? [] : this.#remove(kept < 0 ? this.#queued.length : kept);
+  expire(tick: number): readonly QueuedRecord[] {
+    const firstUnexpired = this.#queued.findIndex((queued) => queued.tick > tick);
+    return firstUnexpired === 0
+      ? []
+      : this.#remove(firstUnexpired < 0 ? this.#queued.length : firstUnexpired);
   }
 
-  #remove(count: number): readonly Queued[] {
-    const removed = count === 1 ? [this.#queued.shift() as Queued] : this.#queued.splice(0, count);
+  #remove(count: number): readonly QueuedRecord[] {
+    const removed =
+      count === 1 ? [this.#queued.shift() as QueuedRecord] : this.#queued.splice(0, count);
     for (const { record } of removed) this.#bytes -= record.length;
     this.#offset = 0;
     return removed;

@@ -36,11 +36,11 @@ export class WindowSize {
     this.#period = period;
   }
 
-  sent(bytes: number): void {
+  recordSent(bytes: number): void {
     this.#inFlightBytes += bytes;
   }
 
-  credited(bytes: number): void {
+  recordCredit(bytes: number): void {
     const olderBytes = Math.min(bytes, this.#olderBytes);
     this.#olderBytes -= olderBytes;
     this.#carriedBytes += bytes - olderBytes;

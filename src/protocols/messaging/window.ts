@@ -22,10 +22,10 @@ const PIECES_MAX = (2 * RECORD_BYTES_MAX) / CREDIT_MIN;
 export class Window {
   readonly #size = new WindowSize();
   /** The cost of the frames that have arrived since credit was last returned. */
-  #owed = 0;
+  #unreturnedCredit = 0;
   /** The start of a record that the next frame continues. */
-  #begun: Uint8Array[] = [];
-  #begunBytes = 0;
+  #partialRecord: Uint8Array[] = [];
+  #partialRecordBytes = 0;
 
   advance(nowUs: number): void {
     this.#size.advance(nowUs);
@@ -35,18 +35,22 @@ export class Window {
   write(queue: SendQueue): Uint8Array | null {
     const pieces: Uint8Array[] = [];
     let isCut = false;
-    let room = this.#roomFor(queue);
-    while (room > PIECE_COST && !queue.isEmpty) {
-      const cut = queue.cut(room - PIECE_COST);
+    let availableBytes = this.#availableBytesFor(queue);
+    while (availableBytes > PIECE_COST && !queue.isEmpty) {
+      const cut = queue.takePiece(availableBytes - PIECE_COST);
       pieces.push(cut.piece);
       isCut = cut.isCut;
-      room -= cut.piece.length + PIECE_COST;
+      availableBytes -= cut.piece.length + PIECE_COST;
     }
     // Credit normally travels with a reply. It gets a frame of its own once the peer may wait for it.
-    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#owed >= CREDIT_MIN) return null;
-    const frame = dwcp.ActorFrame.encode({ credit: this.#owed, pieces, isCut }).finish();
-    this.#size.sent(costOf(pieces));
-    this.#owed = 0;
+    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#unreturnedCredit >= CREDIT_MIN) return null;
+    const frame = dwcp.ActorFrame.encode({
+      credit: this.#unreturnedCredit,
+      pieces,
+      isCut,
+    }).finish();
+    this.#size.recordSent(costOf(pieces));
+    this.#unreturnedCredit = 0;
     return frame;
   }
 
@@ -57,8 +61,8 @@ export class Window {
       const { credit, pieces, isCut } = dwcp.ActorFrame.decode(frame);
       if (credit > this.#size.inFlightBytes || pieces.some(({ length }) => length === 0))
         return null;
-      this.#size.credited(credit);
-      this.#owed += costOf(pieces);
+      this.#size.recordCredit(credit);
+      this.#unreturnedCredit += costOf(pieces);
       return (
         this.#assemble(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ?? null
       );
@@ -67,7 +71,7 @@ export class Window {
     }
   }
 
-  #roomFor(queue: SendQueue): number {
+  #availableBytesFor(queue: SendQueue): number {
     // Only large frames use a grown window, because small ones could fill the link's mailbox.
     const windowBytes = queue.bytesLeft > WINDOW_BYTES_MIN ? this.#size.bytes : WINDOW_BYTES_MIN;
     const credit = windowBytes - this.#size.inFlightBytes;
@@ -77,13 +81,18 @@ export class Window {
   #assemble(pieces: readonly Uint8Array[], isCut: boolean): readonly Uint8Array[] | null {
     const records: Uint8Array[] = [];
     for (const [index, piece] of pieces.entries()) {
-      this.#begun.push(piece);
-      this.#begunBytes += piece.length;
-      if (this.#begunBytes > RECORD_BYTES_MAX || this.#begun.length > PIECES_MAX) return null;
+      this.#partialRecord.push(piece);
+      this.#partialRecordBytes += piece.length;
+      if (this.#partialRecordBytes > RECORD_BYTES_MAX || this.#partialRecord.length > PIECES_MAX)
+        return null;
       if (isCut && index === pieces.length - 1) break;
-      records.push(this.#begun.length === 1 ? piece : joined(this.#begun, this.#begunBytes));
-      this.#begun = [];
-      this.#begunBytes = 0;
+      records.push(
+        this.#partialRecord.length === 1
+          ? piece
+          : concatBytes(this.#partialRecord, this.#partialRecordBytes),
+      );
+      this.#partialRecord = [];
+      this.#partialRecordBytes = 0;
     }
     return records;
   }
@@ -94,7 +103,7 @@ function costOf(pieces: readonly Uint8Array[]): number {
   return pieces.reduce((cost, { length }) => cost + length + PIECE_COST, FRAME_COST);
 }
 
-function joined(pieces: readonly Uint8Array[], length: number): Uint8Array {
+function concatBytes(pieces: readonly Uint8Array[], length: number): Uint8Array {
   const whole = new Uint8Array(length);
   let offset = 0;
   for (const piece of pieces) {

@@ -62,7 +62,7 @@ export const ROUNDS_MAX = 40;
  * Once the downtime limit is met, run another round only if it would leave less than this share of
  * the dirty bytes.
  */
-const WORTHWHILE_SHARE = 0.6;
+const EXTRA_ROUND_REMAINING_FRACTION = 0.6;
 /** Below this downtime, the fixed cost of pausing outweighs what one more round could save. */
 const NEGLIGIBLE_DOWNTIME_MS = 8;
 /**
@@ -73,7 +73,7 @@ const NEGLIGIBLE_DOWNTIME_MS = 8;
 const NEGLIGIBLE_ROUND_SHARE = 0.5;
 const NEGLIGIBLE_SHARE = 0.1;
 /** After this many rounds, stop trying to reduce a downtime that already meets the limit. */
-const POLISHING_ROUNDS_MAX = 6;
+const OPTIONAL_ROUNDS_MAX = 6;
 
 export function decideConvergence(input: ConvergenceInput): ConvergenceDecision {
   const { trend, remainingBytes, maxDowntimeMs, dirtyBytesPerSec, scanMs = 0 } = input;
@@ -90,15 +90,15 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     scanMs,
   });
   const rates = `dirty rate ${formatRate(dirtyBytesPerSec)}, transfer rate ${formatRate(rate)}`;
-  const left = formatBytes(remainingBytes);
+  const remainingText = formatBytes(remainingBytes);
   if (input.stopped) return answer('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
     const isNegligible = sendingMs <= negligibleMs(input);
-    const pays =
-      dirtyBytesPerSec / rate < WORTHWHILE_SHARE &&
-      !trend.grew &&
-      input.round < POLISHING_ROUNDS_MAX;
-    if (!isNegligible && pays) {
+    const isRoundWorthwhile =
+      dirtyBytesPerSec / rate < EXTRA_ROUND_REMAINING_FRACTION &&
+      !trend.hasGrown &&
+      input.round < OPTIONAL_ROUNDS_MAX;
+    if (!isNegligible && isRoundWorthwhile) {
       return answer(
         'round',
         `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${rates})`,
@@ -107,29 +107,29 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     if (!isNegligible && trend.isWorthWaiting && input.round < ROUNDS_MAX) {
       return answer(
         'round',
-        `${left} left is within the limit, but a recent round left only ${formatBytes(trend.leastBytes)}: waiting for another dip`,
+        `${remainingText} left is within the limit, but a recent round left only ${formatBytes(trend.leastBytes)}: waiting for another dip`,
       );
     }
     return answer(
       'stopAndCopy',
-      `${left} left need ${predictedDowntimeMs} ms of downtime, within the limit of ${maxDowntimeMs} ms (${rates})`,
+      `${remainingText} left need ${predictedDowntimeMs} ms of downtime, within the limit of ${maxDowntimeMs} ms (${rates})`,
     );
   }
   const need = `would need ${predictedDowntimeMs} ms of downtime, above the limit of ${maxDowntimeMs} ms (${rates})`;
   if (scanMs > maxDowntimeMs && sendingMs <= maxDowntimeMs) {
     return answer(
       'stalled',
-      `the last dirty page scan alone takes ${scanMs} ms, so ${left} left ${need}`,
+      `the last dirty page scan alone takes ${scanMs} ms, so ${remainingText} left ${need}`,
     );
   }
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
     const least = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.bestBytes)}`;
-    return answer('stalled', `${least}; ${left} left after round ${input.round} ${need}`);
+    return answer('stalled', `${least}; ${remainingText} left after round ${input.round} ${need}`);
   }
   if (input.round >= ROUNDS_MAX) {
-    return answer('stalled', `after ${input.round} rounds the ${left} left ${need}`);
+    return answer('stalled', `after ${input.round} rounds the ${remainingText} left ${need}`);
   }
-  return answer('round', `${left} left ${need}`);
+  return answer('round', `${remainingText} left ${need}`);
 }
 
 function negligibleMs({ emptyRoundMs, maxDowntimeMs }: ConvergenceInput): number {

@@ -13,14 +13,14 @@ export interface GovernorSample {
 }
 
 /** A sample with fewer bytes is too small to measure the CPU cost per byte. */
-const TELLING_BYTES = 2 ** 20;
+const SAMPLE_BYTES_MIN = 2 ** 20;
 /** The lowest limit in bytes per second, so that a migration still ends. */
 const RATE_MIN = 2 ** 20;
 /**
  * The weight of the newest sample in the moving average of CPU time per byte. That cost changes
  * during a migration, but a single sample may be an outlier.
  */
-const NEWEST_SHARE = 0.4;
+const NEWEST_SAMPLE_WEIGHT = 0.4;
 
 export class CpuGovernor {
   readonly #cpuUsPerSec: number;
@@ -36,10 +36,10 @@ export class CpuGovernor {
    * Returns 0 (unlimited) until a cost has been measured.
    */
   step(sample: GovernorSample): number {
-    if (sample.sentBytes >= TELLING_BYTES && sample.elapsedUs > 0) {
+    if (sample.sentBytes >= SAMPLE_BYTES_MIN && sample.elapsedUs > 0) {
       const cost = sample.cpuUs / sample.sentBytes;
       const before = this.#cpuUsPerByte ?? cost;
-      this.#cpuUsPerByte = before + (cost - before) * NEWEST_SHARE;
+      this.#cpuUsPerByte = before + (cost - before) * NEWEST_SAMPLE_WEIGHT;
     }
     if (this.#cpuUsPerByte === null || this.#cpuUsPerByte === 0) return 0;
     return Math.max(RATE_MIN, Math.round(this.#cpuUsPerSec / this.#cpuUsPerByte));

@@ -13,44 +13,44 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import {
   load,
-  loaded,
+  onEmbedderAnswer,
+  onIncomingPrepared,
+  onLoadDone,
+  onProcessReplaced,
+  onProcessStarted,
+  onRecheckDone,
+  onStartProgress,
   prepare,
-  prepared,
-  programAnswered,
-  progressed,
   recheck,
-  rechecked,
-  replaced,
-  started,
 } from './destination/arrival.ts';
 import {
   answerQuery,
-  arrivalStored,
-  commandApplied,
-  fenced,
-  guestStored,
+  onArrivalRecordStored,
+  onCommandApplied,
+  onGuestRecordStored,
+  onResumeDone,
+  onSourceFrozen,
   proposeAgain,
   restore,
-  resumed,
-  takeOverAgain,
+  retryTakeover,
 } from './destination/commit.ts';
-import { compare, takeBlock } from './destination/comparison.ts';
-import { afterDiscard, fail, incomingFailed, sourceAborted } from './destination/discard.ts';
+import { compare, onDigestBlock } from './destination/comparison.ts';
+import { afterDiscard, fail, onIncomingFailed, onSourceAborted } from './destination/discard.ts';
 import {
-  applied,
-  graceOver,
-  linkDown,
   linkUp as linkIsBack,
+  onGraceExpired,
+  onLinkDown,
+  onOwnershipApplied,
   reattach,
 } from './destination/interruption.ts';
 import {
-  hashReceived,
+  hashReceivedPages,
+  onReceivedPagesHashed,
   reattachAfterRestart,
-  receivedHashed,
-  restorePartial,
+  restorePartialVm,
 } from './destination/reattach.ts';
-import { cleared, restartArrival } from './destination/restart.ts';
-import { arrivalForgotten, comparisonOver } from './destination/settlement.ts';
+import { onPreviousAttemptRemoved, restartArrival } from './destination/restart.ts';
+import { onArrivalRecordDeleted, onComparisonEnded } from './destination/settlement.ts';
 import { DestinationState } from './destination/state.ts';
 import type {
   DestinationEffect,
@@ -61,7 +61,7 @@ import type {
 import { protocolViolation } from './errors.ts';
 import type { MigrationMessage, Timed } from './types.ts';
 
-export { nameOf, termsOf } from './destination/state.ts';
+export { initialParameters, vmNameAndEpoch } from './destination/state.ts';
 export type {
   DestinationBeginning,
   DestinationEffect,
@@ -108,61 +108,62 @@ export class DestinationMachine {
 
   step(input: Timed<DestinationInput>): readonly DestinationEffect[] {
     this.#state.begin(input.nowUs);
-    if (this.#state.phase !== 'finished') take(this.#state, input);
+    if (this.#state.phase !== 'finished') handleInput(this.#state, input);
     return this.#state.takeEffects();
   }
 }
 
-function take(state: DestinationState, input: DestinationInput): void {
+function handleInput(state: DestinationState, input: DestinationInput): void {
   switch (input.type) {
     case 'start':
       return start(state);
     case 'message':
       return receive(state, input.message);
     case 'linkUp':
-      return linkUp(state, input.peerRestarted);
+      return onLinkUp(state, input.peerRestarted);
     case 'linkDown':
       // This host already owns the VM, and only the comparison of its memory with the source's
       // remains. Abandon that comparison, as the source also does when the link breaks.
-      if (state.phase === 'committed') return comparisonOver(state);
-      return linkDown(state, input.error, input.isRefusal ?? false);
+      if (state.phase === 'committed') return onComparisonEnded(state);
+      return onLinkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
-      if (input.id === 'compare') comparisonOver(state);
+      if (input.id === 'compare') onComparisonEnded(state);
       if (input.id === 'propose') proposeAgain(state);
-      if (input.id === 'takeover') takeOverAgain(state);
-      if (input.id === 'grace') graceOver(state);
+      if (input.id === 'takeover') retryTakeover(state);
+      if (input.id === 'grace') onGraceExpired(state);
       return;
     case 'stored':
-      return stored(state, input.token, input.outcome);
+      return onRecordStored(state, input.token, input.outcome);
     case 'programAnswered':
-      return programAnswered(state, input.outcome);
+      return onEmbedderAnswer(state, input.outcome);
     case 'prepared':
-      return prepared(state, input.outcome);
+      return onIncomingPrepared(state, input.outcome);
     case 'hashReceived':
-      return receivedHashed(state, input.firstPage, input.outcome);
+      return onReceivedPagesHashed(state, input.firstPage, input.outcome);
     case 'rechecked':
-      return rechecked(state, input.serial, input.outcome);
+      return onRecheckDone(state, input.serial, input.outcome);
     case 'loaded':
-      return loaded(state, input.outcome);
+      return onLoadDone(state, input.outcome);
     case 'resumed':
-      return resumed(state, input.outcome);
+      return onResumeDone(state, input.outcome);
     case 'discarded':
-      if (state.busy === 'clearing') return cleared(state, input.outcome);
+      if (state.pendingOperation === 'clearing')
+        return onPreviousAttemptRemoved(state, input.outcome);
       return afterDiscard(state, input.outcome);
     case 'digests':
       return compare(state, input.firstPage, input.outcome);
     case 'incomingProgress':
-      return progressed(state, input.slow);
+      return onStartProgress(state, input.slow);
     case 'incomingStarted':
-      return started(state, input.reference);
+      return onProcessStarted(state, input.reference);
     case 'incomingReplaced':
-      return replaced(state, input.reference, input.reason);
+      return onProcessReplaced(state, input.reference, input.reason);
     case 'incomingFailed':
-      return incomingFailed(state, input.error);
+      return onIncomingFailed(state, input.error);
     case 'proposed':
-      return commandApplied(state, input.outcome);
+      return onCommandApplied(state, input.outcome);
     case 'applied':
-      return applied(state, input.vm);
+      return onOwnershipApplied(state, input.vm);
     case 'cancel': {
       const what = `the migration of "${state.guestName}" was cancelled at the destination`;
       return fail(
@@ -179,16 +180,16 @@ function start(state: DestinationState): void {
   assert(state.phase === 'idle', 'a migration starts once');
   const { begin } = state.options;
   if (begin.type === 'asked') return prepare(state, begin.terms);
-  if (begin.type === 'partial') return restorePartial(state, begin.record);
+  if (begin.type === 'partial') return restorePartialVm(state, begin.record);
   restore(state, begin.record, begin.isAlive);
 }
 
-function linkUp(state: DestinationState, peerRestarted: boolean): void {
+function onLinkUp(state: DestinationState, peerRestarted: boolean): void {
   linkIsBack(state, peerRestarted);
   answerQuery(state);
   // A source that restarted after freezing the VM can no longer compare its memory with ours, so
   // stop waiting for that. A source that restarted earlier restarts the transfer instead.
-  if (peerRestarted && !state.isUndecided) comparisonOver(state);
+  if (peerRestarted && !state.isUndecided) onComparisonEnded(state);
 }
 
 function receive(state: DestinationState, message: MigrationMessage): void {
@@ -202,15 +203,15 @@ function receive(state: DestinationState, message: MigrationMessage): void {
     case 'regain':
       return reattachAfterRestart(state);
     case 'heldRequest':
-      return hashReceived(state, message);
+      return hashReceivedPages(state, message);
     case 'fenced':
-      return fenced(state, message);
+      return onSourceFrozen(state, message);
     case 'resumedQuery':
       return answerQuery(state);
     case 'abort':
-      return sourceAborted(state, message.errorCode, message.reason);
+      return onSourceAborted(state, message.errorCode, message.reason);
     case 'digestBlock':
-      return takeBlock(state, message);
+      return onDigestBlock(state, message);
     case 'prepareRequest':
       return restartArrival(state);
     case 'roundDone':
@@ -222,13 +223,13 @@ function receive(state: DestinationState, message: MigrationMessage): void {
   }
 }
 
-function stored(state: DestinationState, token: string, outcome: Outcome<void>): void {
+function onRecordStored(state: DestinationState, token: string, outcome: Outcome<void>): void {
   switch (token) {
     case 'guest':
-      return guestStored(state, outcome);
+      return onGuestRecordStored(state, outcome);
     case 'arrival':
-      return arrivalStored(state, outcome);
+      return onArrivalRecordStored(state, outcome);
     case 'arrivalForgotten':
-      return arrivalForgotten(state, outcome);
+      return onArrivalRecordDeleted(state, outcome);
   }
 }

@@ -6,7 +6,7 @@ import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/mem
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 
-export function pagesIn(digests: Digests): number {
+export function totalPageCount(digests: Digests): number {
   return digests.reduce((sum, { pageCount }) => sum + pageCount, 0);
 }
 
@@ -20,7 +20,7 @@ export function checkRead(
   isDisk: boolean,
 ): Outcome<Digests> {
   if (!read.ok) return read;
-  const found = pagesIn(read.value);
+  const found = totalPageCount(read.value);
   if (found <= pageCount && found >= (isDisk ? 1 : pageCount)) return read;
   return failed(
     new DwcpError(
@@ -34,16 +34,16 @@ export function checkRead(
 }
 
 /** The run that has a digest for each of its pages. */
-export function listedRun(bytes: Uint8Array): DigestRun {
+export function perPageRun(bytes: Uint8Array): DigestRun {
   return { pageCount: bytes.length / PAGE_DIGEST_BYTES, bytes };
 }
 
-/** As `listedRun`, but with one digest if all are equal. */
-export function foldedRun(bytes: Uint8Array): DigestRun {
+/** As `perPageRun`, but with one digest if all are equal. */
+export function compactRun(bytes: Uint8Array): DigestRun {
   for (let at = PAGE_DIGEST_BYTES; at < bytes.length; at += 1) {
-    if (bytes[at] !== bytes[at - PAGE_DIGEST_BYTES]) return listedRun(bytes);
+    if (bytes[at] !== bytes[at - PAGE_DIGEST_BYTES]) return perPageRun(bytes);
   }
-  return { ...listedRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
+  return { ...perPageRun(bytes), bytes: bytes.subarray(0, PAGE_DIGEST_BYTES) };
 }
 
 export function isRepeat({ pageCount, bytes }: DigestRun): boolean {
@@ -52,7 +52,7 @@ export function isRepeat({ pageCount, bytes }: DigestRun): boolean {
 
 /** Returns a new array with a digest for each page. */
 export function listDigests(digests: Digests): Uint8Array {
-  const all = new Uint8Array(pagesIn(digests) * PAGE_DIGEST_BYTES);
+  const all = new Uint8Array(totalPageCount(digests) * PAGE_DIGEST_BYTES);
   let from = 0;
   for (const { pageCount, bytes } of digests) {
     const run = all.subarray(from, from + pageCount * PAGE_DIGEST_BYTES);
@@ -83,13 +83,13 @@ export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
 
 /** Removes up to `pagesMax` pages from the start of `runs`, and returns them. */
 export function takePages(runs: DigestRun[], pagesMax: number): Digests {
-  const taken: DigestRun[] = [];
-  for (let room = pagesMax; room > 0 && runs.length > 0; ) {
-    const run = takeRun(runs, room);
-    taken.push(run);
-    room -= run.pageCount;
+  const takenRuns: DigestRun[] = [];
+  for (let pagesLeft = pagesMax; pagesLeft > 0 && runs.length > 0; ) {
+    const run = takeRun(runs, pagesLeft);
+    takenRuns.push(run);
+    pagesLeft -= run.pageCount;
   }
-  return taken;
+  return takenRuns;
 }
 
 /**
@@ -101,7 +101,7 @@ export function forEachDifference(
   right: Digests,
   visit: (index: number, pageCount: number, digest: Uint8Array) => void,
 ): void {
-  assert(pagesIn(left) === pagesIn(right), 'a digest for every page');
+  assert(totalPageCount(left) === totalPageCount(right), 'a digest for every page');
   const others = [...right];
   let index = 0;
   for (const run of left) {

@@ -13,14 +13,19 @@ export function protocolViolation(what: string): DwcpError {
  * While the VM runs, the source starts the copy over. Once it is paused, this is a failure like any
  * other.
  */
-export class StartOver extends DwcpError {
+export class StartOverError extends DwcpError {
   constructor(reason: string, code: ErrorCode = 'ERR_DWCP_PEER_UNREACHABLE') {
     super(code, reason, { hint: 'Start the migration again.' });
   }
 }
 
 /** Adds both hosts to a destination's refusal, because its hypervisor knows neither name. */
-export function notAdmitted(cause: DwcpError, vm: string, from: string, to: string): DwcpError {
+export function admissionRefusedError(
+  cause: DwcpError,
+  vm: string,
+  from: string,
+  to: string,
+): DwcpError {
   const { code, message, hint } = cause;
   return new DwcpError(code, `${to} cannot take "${vm}" from ${from}: ${message}`, {
     cause,

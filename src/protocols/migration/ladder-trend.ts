@@ -6,12 +6,12 @@
  * A pre-copy round counts as progress if it leaves fewer dirty bytes than this share of the best
  * round so far.
  */
-const PROGRESS_SHARE = 0.9;
+const PROGRESS_RATIO = 0.9;
 /**
  * A round counts as a dip in the workload, and so a good moment to pause the VM, if its dirty bytes
  * are within this factor of the recent minimum.
  */
-const LOW_POINT_SHARE = 1.1;
+const LOW_POINT_FACTOR = 1.1;
 /**
  * How many recent rounds are searched for the fewest dirty bytes, and how many may be spent waiting
  * for a periodic workload to dip that low again.
@@ -32,7 +32,7 @@ export interface Trend {
    */
   readonly stalledRounds: number;
   /** This round left more dirty bytes than the previous round, or barely fewer. */
-  readonly grew: boolean;
+  readonly hasGrown: boolean;
   /**
    * Whether to delay the switchover for another pre-copy round. True if a recent round left clearly
    * fewer dirty bytes than this one, so that the guest's writes may dip again, and the limit on
@@ -51,25 +51,25 @@ export class RoundTrend {
   add(remainingBytes: number): Trend {
     const previous = this.#recent.at(-1);
     this.#recent = [...this.#recent, remainingBytes].slice(-LOW_POINT_ROUNDS);
-    if (this.#best === null || remainingBytes < this.#best * PROGRESS_SHARE) {
+    if (this.#best === null || remainingBytes < this.#best * PROGRESS_RATIO) {
       this.#best = remainingBytes;
       this.#stalledRounds = 0;
     } else {
       this.#stalledRounds += 1;
     }
     const leastBytes = Math.min(...this.#recent);
-    const isLow = remainingBytes <= leastBytes * LOW_POINT_SHARE;
+    const isLow = remainingBytes <= leastBytes * LOW_POINT_FACTOR;
     return {
       leastBytes,
       bestBytes: this.#best,
       stalledRounds: this.#stalledRounds,
-      grew: previous !== undefined && remainingBytes > previous * PROGRESS_SHARE,
+      hasGrown: previous !== undefined && remainingBytes > previous * PROGRESS_RATIO,
       isWorthWaiting: !isLow && this.#waitedRounds < LOW_POINT_ROUNDS,
     };
   }
 
   /** Counts an extra pre-copy round that was run only to wait for a dip in the guest's writes. */
-  waited(): void {
+  recordWaitedRound(): void {
     this.#waitedRounds += 1;
   }
 

@@ -37,7 +37,7 @@ export interface LadderOptions {
  * A measure to make pre-copy converge. `ConvergenceLadder` only chooses it; the caller carries it
  * out.
  */
-export type LadderHelp =
+export type ConvergenceMeasure =
   | { readonly type: 'compress' }
   | { readonly type: 'streams' }
   | { readonly type: 'throttle'; readonly percent: number };
@@ -54,7 +54,7 @@ export type LadderDecision = {
 } & (
   | { readonly action: 'round' | 'stopAndCopy' | 'postcopy' }
   /** The caller performs the step and reports the outcome to {@link ConvergenceLadder.helped}. */
-  | { readonly action: 'help'; readonly help: LadderHelp }
+  | { readonly action: 'help'; readonly help: ConvergenceMeasure }
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
@@ -67,30 +67,30 @@ const THROTTLE_STEP_PERCENT = 25;
  * When the downtime limit must be raised, it is set to the lowest recently predicted downtime times
  * this factor, because predictions vary between rounds.
  */
-const DOWNTIME_SHARE = 1.1;
+const DOWNTIME_HEADROOM_FACTOR = 1.1;
 
 /** A round must send at least this many bytes for its transfer rate to be meaningful. */
-const TELLING_BYTES = 2 ** 20;
+const RATE_SAMPLE_BYTES_MIN = 2 ** 20;
 const POSTCOPY = 'post-copy';
 
 export type WireRate = Pick<LadderRound, 'sentBytes' | 'elapsedUs'>;
 
-interface Asked {
-  readonly help: LadderHelp;
+interface PendingMeasure {
+  readonly help: ConvergenceMeasure;
   readonly stalled: ConvergenceDecision;
   /**
    * Repeats the decision about the same pre-copy round, for use after the downtime limit was
    * raised.
    */
-  readonly again: () => ConvergenceDecision;
+  readonly decideAgain: () => ConvergenceDecision;
 }
 
 export class ConvergenceLadder {
   readonly #options: LadderOptions;
   #trend = new RoundTrend();
-  readonly #helps: LadderHelp[];
+  readonly #remainingMeasures: ConvergenceMeasure[];
   readonly #steps: string[] = [];
-  #asked: Asked | null = null;
+  #pendingMeasure: PendingMeasure | null = null;
   /** The rate of the last round that sent enough to measure. */
   #rate: WireRate | null = null;
   #emptyRoundMs = 0;
@@ -100,10 +100,10 @@ export class ConvergenceLadder {
   constructor(options: LadderOptions) {
     this.#options = options;
     this.#maxDowntimeMs = options.maxDowntimeMs;
-    this.#helps = [
+    this.#remainingMeasures = [
       { type: 'compress' },
       { type: 'streams' },
-      ...throttles(options.throttlePercentMax),
+      ...throttleSteps(options.throttlePercentMax),
     ];
   }
 
@@ -118,22 +118,22 @@ export class ConvergenceLadder {
   }
 
   afterRound(measured: LadderRound): LadderDecision {
-    const round = { ...measured, ...this.#rateBy(measured) };
-    this.#noteEmpty(measured);
+    const round = { ...measured, ...this.#rateSampleFor(measured) };
+    this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
     const { action, reason, etaMs } = decision;
     if (action === 'round' && decision.predictedDowntimeMs <= this.#limitMs(round)) {
-      if (trend.isWorthWaiting) this.#trend.waited();
+      if (trend.isWorthWaiting) this.#trend.recordWaitedRound();
     }
     if (action !== 'stalled') return { action, reason, etaMs };
-    return this.#climb(decision, (): ConvergenceDecision => this.#decide(round, trend));
+    return this.#escalate(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
   predict(measured: LadderRound): ConvergenceDecision {
-    const round = { ...measured, ...this.#rateBy(measured) };
-    this.#noteEmpty(measured);
+    const round = { ...measured, ...this.#rateSampleFor(measured) };
+    this.#recordEmptyRound(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
   }
 
@@ -143,8 +143,8 @@ export class ConvergenceLadder {
   }
 
   /** Takes the link's rate from a round after which nothing is decided. */
-  noteRate(round: WireRate): void {
-    this.#rateBy(round);
+  recordRate(round: WireRate): void {
+    this.#rateSampleFor(round);
   }
 
   /**
@@ -152,15 +152,15 @@ export class ConvergenceLadder {
    * measures only latency, so the last large round is used instead. After a broken link or an agent
    * restart, a quiet VM may never send a large one: then the largest so far is used.
    */
-  #rateBy({ sentBytes, elapsedUs }: WireRate): WireRate {
-    if (this.#rate === null || sentBytes >= Math.min(TELLING_BYTES, this.#rate.sentBytes)) {
+  #rateSampleFor({ sentBytes, elapsedUs }: WireRate): WireRate {
+    if (this.#rate === null || sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rate.sentBytes)) {
       this.#rate = { sentBytes, elapsedUs };
     }
     return this.#rate;
   }
 
-  #noteEmpty({ sentBytes, elapsedUs }: LadderRound): void {
-    if (sentBytes >= TELLING_BYTES) return;
+  #recordEmptyRound({ sentBytes, elapsedUs }: LadderRound): void {
+    if (sentBytes >= RATE_SAMPLE_BYTES_MIN) return;
     const elapsedMs = elapsedUs / 1000;
     this.#emptyRoundMs =
       this.#emptyRoundMs === 0 ? elapsedMs : Math.min(this.#emptyRoundMs, elapsedMs);
@@ -171,17 +171,20 @@ export class ConvergenceLadder {
    * `text` describes the outcome. If the measure failed, `next` is what to do instead; otherwise it
    * is null, and another round should show the effect.
    */
-  helped(outcome: Outcome<void>): { readonly text: string; readonly next: LadderDecision | null } {
-    const asked = this.#asked;
-    assert(asked !== null, 'an outcome arrives only for a requested ladder step');
-    this.#asked = null;
-    const { help, stalled, again } = asked;
-    const what = nameOf(help);
+  onMeasureDone(outcome: Outcome<void>): {
+    readonly text: string;
+    readonly next: LadderDecision | null;
+  } {
+    const pending = this.#pendingMeasure;
+    assert(pending !== null, 'an outcome arrives only for a requested ladder step');
+    this.#pendingMeasure = null;
+    const { help, stalled, decideAgain } = pending;
+    const what = describeMeasure(help);
     // If one throttle step fails, the stronger ones would fail too, so drop them.
-    if (!outcome.ok && help.type === 'throttle') this.#helps.length = 0;
+    if (!outcome.ok && help.type === 'throttle') this.#remainingMeasures.length = 0;
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
     this.#steps.push(text);
-    if (!outcome.ok) return { text, next: this.#climb(stalled, again) };
+    if (!outcome.ok) return { text, next: this.#escalate(stalled, decideAgain) };
     this.#trend.restart();
     return { text, next: null };
   }
@@ -200,30 +203,31 @@ export class ConvergenceLadder {
     return this.#maxDowntimeMs + (this.#isScanAdded ? scanMs : 0);
   }
 
-  #climb(stalled: ConvergenceDecision, again: () => ConvergenceDecision): LadderDecision {
+  #escalate(stalled: ConvergenceDecision, decideAgain: () => ConvergenceDecision): LadderDecision {
     const { reason, etaMs, leastDowntimeMs, scanMs } = stalled;
     const retry = (step: string): LadderDecision => {
       this.#steps.push(step);
       this.#trend.restart();
-      const action = again().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
+      const action = decideAgain().action === 'stopAndCopy' ? 'stopAndCopy' : 'round';
       return { action, reason: `${step}: ${reason}`, etaMs };
     };
     const { maxDowntimeCeilingMs } = this.#options;
-    const hasMeasures = this.#helps.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
-    if (this.#isScanAtFault(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasures)) {
+    const hasMeasures =
+      this.#remainingMeasures.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
+    if (this.#isScanTheBottleneck(stalled) && (scanMs > this.#maxDowntimeMs || !hasMeasures)) {
       this.#isScanAdded = true;
       return retry(
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
       );
     }
-    const help = this.#helps.shift();
+    const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
-      this.#asked = { help, stalled, again };
-      return { action: 'help', help, reason: `${nameOf(help)}: ${reason}`, etaMs };
+      this.#pendingMeasure = { help, stalled, decideAgain };
+      return { action: 'help', help, reason: `${describeMeasure(help)}: ${reason}`, etaMs };
     }
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const before = this.#maxDowntimeMs;
-      const needed = Math.ceil(leastDowntimeMs * DOWNTIME_SHARE);
+      const needed = Math.ceil(leastDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
       // The downtime limit is raised at most twice: first to just above the lowest recently
       // predicted downtime, then to the operator's ceiling.
       const isFirst = before === this.#options.maxDowntimeMs && needed > before;
@@ -234,34 +238,34 @@ export class ConvergenceLadder {
       this.#steps.push(POSTCOPY);
       return { action: 'postcopy', reason: `${POSTCOPY}: ${reason}`, etaMs };
     }
-    return { action: 'abort', reason, etaMs, error: this.#hopeless(reason) };
+    return { action: 'abort', reason, etaMs, error: this.#cannotConvergeError(reason) };
   }
 
   /** Whether the dirty pages would fit into the downtime limit, were it not for their scan. */
-  #isScanAtFault({ predictedDowntimeMs, scanMs }: ConvergenceDecision): boolean {
+  #isScanTheBottleneck({ predictedDowntimeMs, scanMs }: ConvergenceDecision): boolean {
     return !this.#isScanAdded && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
   }
 
-  #hopeless(reason: string): DwcpError {
+  #cannotConvergeError(reason: string): DwcpError {
     const { throttlePercentMax } = this.#options;
-    const tried = this.#steps.length === 0 ? '' : ` (tried: ${this.#steps.join('; ')})`;
+    const triedText = this.#steps.length === 0 ? '' : ` (tried: ${this.#steps.join('; ')})`;
     const slower = throttlePercentMax === 0 ? ', allow vCPU throttling (--throttle)' : '';
-    return new DwcpError('ERR_DWCP_NOT_CONVERGING', `${reason}${tried}`, {
+    return new DwcpError('ERR_DWCP_NOT_CONVERGING', `${reason}${triedText}`, {
       hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${slower}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
     });
   }
 }
 
-function throttles(percentMax: number): readonly LadderHelp[] {
-  const helps: LadderHelp[] = [];
+function throttleSteps(percentMax: number): readonly ConvergenceMeasure[] {
+  const measures: ConvergenceMeasure[] = [];
   for (let percent = 0; percent < percentMax; ) {
     percent = Math.min(percentMax, percent + THROTTLE_STEP_PERCENT);
-    helps.push({ type: 'throttle', percent });
+    measures.push({ type: 'throttle', percent });
   }
-  return helps;
+  return measures;
 }
 
-function nameOf(help: LadderHelp): string {
+function describeMeasure(help: ConvergenceMeasure): string {
   switch (help.type) {
     case 'compress':
       return 'compress more';

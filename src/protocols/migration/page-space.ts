@@ -4,7 +4,7 @@
  */
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { assert } from '../../util/assert.ts';
-import type { MigrationTerms } from './types.ts';
+import type { MigrationParameters } from './types.ts';
 
 /**
  * Disk transfer ids start here. A migration id has 48 bits, and the first two ranges of that size
@@ -13,40 +13,40 @@ import type { MigrationTerms } from './types.ts';
 const FIRST_DISK_TRANSFER = 2 * 2 ** 48;
 export const DISKS_MAX = 16;
 
-export interface Stretch {
+export interface PageRegion {
   /** Null for the range that covers the VM's memory. */
   readonly disk: DiskDescription | null;
   readonly firstPage: number;
   readonly endPage: number;
 }
 
-type Sizes = Pick<MigrationTerms, 'memoryBytes' | 'pageBytes' | 'disks'>;
+type MigrationSizes = Pick<MigrationParameters, 'memoryBytes' | 'pageBytes' | 'disks'>;
 
-export function memoryPagesOf({ memoryBytes, pageBytes }: Sizes): number {
+export function memoryPagesOf({ memoryBytes, pageBytes }: MigrationSizes): number {
   return Math.ceil(memoryBytes / pageBytes);
 }
 
-export function stretchesOf(sizes: Sizes): readonly Stretch[] {
+export function pageRegionsOf(sizes: MigrationSizes): readonly PageRegion[] {
   const { pageBytes, disks = [] } = sizes;
   let endPage = memoryPagesOf(sizes);
-  const stretches: Stretch[] = [{ disk: null, firstPage: 0, endPage }];
+  const regions: PageRegion[] = [{ disk: null, firstPage: 0, endPage }];
   for (const disk of disks) {
     const firstPage = endPage;
     endPage += Math.ceil(disk.sizeBytes / pageBytes);
-    stretches.push({ disk, firstPage, endPage });
+    regions.push({ disk, firstPage, endPage });
   }
-  return stretches;
+  return regions;
 }
 
 /** The index of the range (the memory or one disk) that contains `page`. */
-export function stretchAt(stretches: readonly Stretch[], page: number): number {
-  const index = stretches.findIndex(({ endPage }) => page < endPage);
+export function regionIndexAt(regions: readonly PageRegion[], page: number): number {
+  const index = regions.findIndex(({ endPage }) => page < endPage);
   assert(index >= 0, 'the page is within the memory or a disk of the VM');
   return index;
 }
 
-export function pageCountOf(sizes: Sizes): number {
-  return stretchesOf(sizes).at(-1)?.endPage ?? 0;
+export function pageCountOf(sizes: MigrationSizes): number {
+  return pageRegionsOf(sizes).at(-1)?.endPage ?? 0;
 }
 
 /**
@@ -56,7 +56,7 @@ export function pageCountOf(sizes: Sizes): number {
 export function isComparedAfterwards({
   verify,
   disks = [],
-}: Pick<MigrationTerms, 'verify' | 'disks'>): boolean {
+}: Pick<MigrationParameters, 'verify' | 'disks'>): boolean {
   return verify === 'after' || (verify === 'strict' && disks.length > 0);
 }
 
@@ -64,13 +64,19 @@ export function isComparedAfterwards({
  * The terms of a copy that has started over `attempt` times. It needs a transfer id of its own,
  * because chunks and acknowledgements of the abandoned copy may still be on the link.
  */
-export function termsOfAttempt(terms: MigrationTerms, attempt: number): MigrationTerms {
-  if (attempt === 0) return terms;
-  return { ...terms, transferId: (terms.transferId + (attempt % 256) * 2 ** 40) % 2 ** 48 };
+export function parametersForAttempt(
+  parameters: MigrationParameters,
+  attempt: number,
+): MigrationParameters {
+  if (attempt === 0) return parameters;
+  return {
+    ...parameters,
+    transferId: (parameters.transferId + (attempt % 256) * 2 ** 40) % 2 ** 48,
+  };
 }
 
 /** The attempt that a destination's reply names. The first attempt is not named. */
-export function attemptIn({ attempt }: IncomingEndpoint): number {
+export function attemptNumberOf({ attempt }: IncomingEndpoint): number {
   return typeof attempt === 'number' && Number.isSafeInteger(attempt) ? Math.max(0, attempt) : 0;
 }
 

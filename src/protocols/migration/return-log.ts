@@ -13,23 +13,24 @@ export interface ReturnPiece {
  * The limit on bytes that the destination QEMU has sent back and the source has not acknowledged. A
  * healthy QEMU sends only a few per pre-copy round.
  */
-const RETURN_UNTAKEN_BYTES_MAX: number = 2 ** 20;
+const RETURN_UNACKED_BYTES_MAX: number = 2 ** 20;
 /**
  * The source sends an acknowledgement each time it has received this many bytes from the
  * destination QEMU.
  */
-const TELL_EVERY_BYTES = 64 * 1024;
+const ACK_EVERY_BYTES = 64 * 1024;
 
 export class ReturnLog {
   #pieces: ReturnPiece[] = [];
-  #saidBytes = 0;
+  #appendedBytes = 0;
   #takenBytes = 0;
 
   /** Appends `data`. Returns null if too many bytes would be unacknowledged. */
-  say(data: Uint8Array): ReturnPiece | null {
-    const piece = { offset: this.#saidBytes, data };
-    if (this.#saidBytes + data.length - this.#takenBytes > RETURN_UNTAKEN_BYTES_MAX) return null;
-    this.#saidBytes += data.length;
+  append(data: Uint8Array): ReturnPiece | null {
+    const piece = { offset: this.#appendedBytes, data };
+    if (this.#appendedBytes + data.length - this.#takenBytes > RETURN_UNACKED_BYTES_MAX)
+      return null;
+    this.#appendedBytes += data.length;
     this.#pieces.push(piece);
     return piece;
   }
@@ -38,8 +39,8 @@ export class ReturnLog {
    * Records that the source has acknowledged the first `bytes` bytes. Returns false if that is more
    * than was sent.
    */
-  taken(bytes: number): boolean {
-    if (bytes > this.#saidBytes) return false;
+  acknowledge(bytes: number): boolean {
+    if (bytes > this.#appendedBytes) return false;
     this.#takenBytes = Math.max(this.#takenBytes, bytes);
     this.#pieces = this.#pieces.filter(({ offset, data }) => {
       return offset + data.length > this.#takenBytes;
@@ -47,14 +48,14 @@ export class ReturnLog {
     return true;
   }
 
-  untaken(): readonly ReturnPiece[] {
+  unacknowledgedPieces(): readonly ReturnPiece[] {
     return this.#pieces;
   }
 }
 
 export class ReturnReader {
   #takenBytes = 0;
-  #toldBytes = 0;
+  #lastAckBytes = 0;
 
   get takenBytes(): number {
     return this.#takenBytes;
@@ -73,9 +74,9 @@ export class ReturnReader {
   }
 
   /** Whether an acknowledgement is due. After `true` the caller must send it. */
-  tellNow(): boolean {
-    if (this.#takenBytes - this.#toldBytes < TELL_EVERY_BYTES) return false;
-    this.#toldBytes = this.#takenBytes;
+  takeDueAck(): boolean {
+    if (this.#takenBytes - this.#lastAckBytes < ACK_EVERY_BYTES) return false;
+    this.#lastAckBytes = this.#takenBytes;
     return true;
   }
 }

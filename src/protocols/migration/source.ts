@@ -14,61 +14,61 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopy } from '../ownership/claim.ts';
 import { protocolViolation } from './errors.ts';
-import { cancel, fail, peerGaveUp } from './source/abort.ts';
-import { needsChoice, provesNeverRan } from './source/claimed-copy.ts';
-import { askPeer, unconfirmed } from './source/confirmation.ts';
-import { notPrepared, peerProgressed, peerStarted } from './source/early-start.ts';
-import { fenceStored, guestFenced, storageFlushed } from './source/fence.ts';
+import { cancel, fail, onPeerAborted } from './source/abort.ts';
+import { needsOperatorChoice, provesNeverRan } from './source/claimed-copy.ts';
+import { enterUnconfirmed, queryDestination } from './source/confirmation.ts';
+import { onPeerProgress, onPeerStarted, prepareTimeoutError } from './source/early-start.ts';
+import { onFreezeRecordStored, onGuestFrozen, onStorageFlushed } from './source/freeze.ts';
 import {
   abandonRecheck,
-  appliedWhileHeld,
-  clockRead,
   cutover,
-  cutoverConfirmed,
-  holdConfirmed,
-  peerRechecked,
-  rechecked,
-  wake,
+  onCutoverConfirmed,
+  onHoldConfirmed,
+  onLocalRecheckDone,
+  onOwnershipAppliedWhileHeld,
+  onPeerRecheckDone,
+  onWallClock,
+  resumeHeldRounds,
 } from './source/hold.ts';
 import type { HoldState } from './source/hold-state.ts';
 import {
-  graceOver,
-  interrupted,
-  interruptionOf,
-  isOfLink,
-  reattached,
+  interruptionText,
+  onGraceExpired,
+  onLinkInterrupted,
+  onLinkRestored,
+  tryRecoverFromTransferError,
 } from './source/interruption.ts';
 import {
-  abortApplied,
-  applied,
-  ask,
-  claimed,
-  copyGone,
-  doubt,
-  foundRunning,
-  historyChanged,
-  outcomeTimedOut,
+  enterOutcomeUnknown,
+  onAbortApplied,
+  onClaimed,
+  onFoundRunning,
+  onFrozenCopyExited,
+  onHistoryChanged,
+  onOutcomeTimeout,
+  onOwnershipApplied,
+  onPeerResumed,
+  proposeAbortToLearnOwner,
   restore,
-  resumed,
 } from './source/outcome.ts';
-import { outdatedStored } from './source/outdated.ts';
-import { broken, goOn, postcopyDone } from './source/postcopy.ts';
+import { onOutdatedRecordStored } from './source/outdated.ts';
+import { continuePostcopy, onPostcopyBroken, onPostcopyDone } from './source/postcopy.ts';
 import {
-  copied,
-  helped,
-  loaded,
-  opened,
-  prepareApplied,
-  prepared,
+  onFinalCopyDone,
+  onMeasureDone,
+  onOutgoingOpened,
+  onPeerLoaded,
+  onPrepareApplied,
+  onPrepareReply,
+  onRoundDone,
+  onStateWritten,
   propose,
   proposePrepare,
-  roundDone,
-  written,
 } from './source/precopy.ts';
-import { receivedCompared, receivedPages, resume } from './source/reattach.ts';
-import { storageReady } from './source/rounds.ts';
-import { fenceForgotten, guestSettled, lingered } from './source/settlement.ts';
-import { SourceState, timedOut, unreachablePeer } from './source/state.ts';
+import { onReceivedHashesCompared, onReceivedPageHashes, resume } from './source/reattach.ts';
+import { onStorageReady } from './source/rounds.ts';
+import { onFreezeRecordDeleted, onLingerExpired, onSourceVmSettled } from './source/settlement.ts';
+import { peerUnreachableError, SourceState, timeoutError } from './source/state.ts';
 import type {
   PlainOperation,
   SourceEffect,
@@ -76,7 +76,12 @@ import type {
   SourceOptions,
   SourcePhase,
 } from './source/types.ts';
-import { compared, digested, isComparing, verificationFailed } from './source/verification.ts';
+import {
+  isComparing,
+  onDigestsComputed,
+  onVerificationFailed,
+  onVerifyResult,
+} from './source/verification.ts';
 import type { MigrationMessage, Timed } from './types.ts';
 
 export type {
@@ -106,8 +111,8 @@ export class SourceMachine {
     return this.#state.reason;
   }
   /** The progress text that describes a broken link; null while the link is up. */
-  interruption(nowUs: number): string | null {
-    return interruptionOf(this.#state, nowUs);
+  describeInterruption(nowUs: number): string | null {
+    return interruptionText(this.#state, nowUs);
   }
   /** The number of agent restarts that this migration has survived. */
   get restarts(): number {
@@ -159,7 +164,7 @@ export class SourceMachine {
     const { peerResumed, hasPeerFailed, isAwaitingChoice } = this.#state;
     if (peerResumed) return 'outdated';
     if (isAwaitingChoice) return 'undecided';
-    if (needsChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
+    if (needsOperatorChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
     return hasPeerFailed ? 'last' : 'harmless';
   }
   /**
@@ -175,71 +180,71 @@ export class SourceMachine {
 
   step(input: Timed<SourceInput>): readonly SourceEffect[] {
     this.#state.begin(input.nowUs);
-    if (this.#state.phase !== 'finished') take(this.#state, input);
+    if (this.#state.phase !== 'finished') handleInput(this.#state, input);
     return this.#state.takeEffects();
   }
 }
 
-function take(state: SourceState, input: SourceInput): void {
+function handleInput(state: SourceState, input: SourceInput): void {
   switch (input.type) {
     case 'start':
       return start(state);
     case 'message':
       return receive(state, input.message);
     case 'linkUp':
-      return linkUp(state, input.peerRestarted);
+      return onLinkUp(state, input.peerRestarted);
     case 'linkDown':
-      return linkDown(state, input.error, input.isRefusal ?? false);
+      return onLinkDown(state, input.error, input.isRefusal ?? false);
     case 'timer':
-      return timer(state, input.id);
+      return onTimer(state, input.id);
     case 'stored':
-      return stored(state, input.token, input.outcome);
+      return onRecordStored(state, input.token, input.outcome);
     case 'opened':
       state.handover = input.handover ?? state.handover;
-      return opened(state, input.outcome);
+      return onOutgoingOpened(state, input.outcome);
     case 'roundDone':
-      return roundDone(state, input);
+      return onRoundDone(state, input);
     case 'compareReceived':
-      return receivedCompared(state, input.outcome);
+      return onReceivedHashesCompared(state, input.outcome);
     case 'helped':
-      return helped(state, input.outcome);
+      return onMeasureDone(state, input.outcome);
     case 'copied':
-      return copied(state, input.outcome);
+      return onFinalCopyDone(state, input.outcome);
     case 'written':
-      return written(state);
+      return onStateWritten(state);
     case 'done':
-      return done(state, input.operation, input.outcome);
+      return onOperationDone(state, input.operation, input.outcome);
     case 'digests':
-      return digested(state, input.firstPage, input.outcome);
+      return onDigestsComputed(state, input.firstPage, input.outcome);
     case 'outgoingFailed':
-      return outgoingFailed(state, input.error);
+      return onOutgoingFailed(state, input.error);
     case 'cancel':
       return cancel(state, input.reason);
     case 'cutover':
       return cutover(state);
     case 'rechecked':
-      return rechecked(state, input.outcome);
+      return onLocalRecheckDone(state, input.outcome);
     case 'clock':
-      return clockRead(state, input.wallMs);
+      return onWallClock(state, input.wallMs);
     case 'discardCopy':
-      return resumed(state, false);
+      return onPeerResumed(state, false);
     case 'proposed':
-      if (input.token === 'prepare') return prepareApplied(state, input.outcome);
-      if (input.token === 'cutover') return cutoverConfirmed(state, input.outcome);
-      if (input.token === 'held') return holdConfirmed(state, input.outcome);
-      return abortApplied(state, input.outcome);
+      if (input.token === 'prepare') return onPrepareApplied(state, input.outcome);
+      if (input.token === 'cutover') return onCutoverConfirmed(state, input.outcome);
+      if (input.token === 'held') return onHoldConfirmed(state, input.outcome);
+      return onAbortApplied(state, input.outcome);
     case 'applied':
-      appliedWhileHeld(state, input.vm);
-      return applied(state, input.vm);
+      onOwnershipAppliedWhileHeld(state, input.vm);
+      return onOwnershipApplied(state, input.vm);
     case 'claimed':
       state.mayResume ||= input.resumeCopy === true;
-      return claimed(state, input.operator);
+      return onClaimed(state, input.operator);
     case 'copyGone':
-      return copyGone(state);
+      return onFrozenCopyExited(state);
     case 'foundRunning':
-      return foundRunning(state);
+      return onFoundRunning(state);
     case 'history':
-      return historyChanged(state, input.history);
+      return onHistoryChanged(state, input.history);
   }
 }
 
@@ -247,7 +252,7 @@ function start(state: SourceState): void {
   assert(state.phase === 'idle', 'a migration starts once');
   if (state.options.isRestored) {
     restore(state);
-    return historyChanged(state, state.history);
+    return onHistoryChanged(state, state.history);
   }
   if (state.options.isResumed === true) return resume(state);
   propose(state);
@@ -257,23 +262,23 @@ function receive(state: SourceState, message: MigrationMessage): void {
   const { to } = state.options;
   switch (message.type) {
     case 'prepareReply':
-      return prepared(state, message);
+      return onPrepareReply(state, message);
     case 'starting':
-      return peerProgressed(state);
+      return onPeerProgress(state);
     case 'started':
-      return peerStarted(state);
+      return onPeerStarted(state);
     case 'rechecked':
-      return peerRechecked(state, message.serial, message.outcome);
+      return onPeerRecheckDone(state, message.serial, message.outcome);
     case 'heldPages':
-      return receivedPages(state, message);
+      return onReceivedPageHashes(state, message);
     case 'loaded':
-      return loaded(state);
+      return onPeerLoaded(state);
     case 'resumed':
-      return resumed(state, message.isWhole);
+      return onPeerResumed(state, message.isWhole);
     case 'verifyResult':
-      return compared(state, message);
+      return onVerifyResult(state, message);
     case 'migrationFailed':
-      return peerFailed(state, message.error);
+      return onPeerFailed(state, message.error);
     case 'abort':
       return fail(
         state,
@@ -293,95 +298,103 @@ function receive(state: SourceState, message: MigrationMessage): void {
   }
 }
 
-function outgoingFailed(state: SourceState, error: DwcpError): void {
-  if (isOfLink(state, error)) return;
-  if (state.phase === 'switching' || state.phase === 'postcopy') return broken(state, error);
+function onOutgoingFailed(state: SourceState, error: DwcpError): void {
+  if (tryRecoverFromTransferError(state, error)) return;
+  if (state.phase === 'switching' || state.phase === 'postcopy')
+    return onPostcopyBroken(state, error);
   fail(state, error);
 }
 
-function peerFailed(state: SourceState, error: DwcpError): void {
-  state.hasNeverRunThere ||= provesNeverRan(state, error);
+function onPeerFailed(state: SourceState, error: DwcpError): void {
+  state.hasNeverRunAtDestination ||= provesNeverRan(state, error);
   switch (state.phase) {
     case 'fenced':
-      return doubt(state, error);
+      return enterOutcomeUnknown(state, error);
     case 'committed':
     case 'unconfirmed':
       state.hasPeerFailed = true;
-      return unconfirmed(state, error.message);
+      return enterUnconfirmed(state, error.message);
     case 'switching':
     case 'postcopy':
-      return broken(state, error);
+      return onPostcopyBroken(state, error);
     case 'verifying':
-      return verificationFailed(state, error);
+      return onVerificationFailed(state, error);
     default:
-      return peerGaveUp(state, error);
+      return onPeerAborted(state, error);
   }
 }
 
-function done(state: SourceState, operation: PlainOperation, outcome: Outcome<void>): void {
-  if (operation !== state.busy) return;
-  state.busy = null;
-  if (operation === 'flushStorage') return storageFlushed(state, outcome);
-  if (operation === 'fence') return guestFenced(state, outcome);
-  if (operation === 'postcopy') return postcopyDone(state, outcome);
-  guestSettled(state, operation, outcome);
+function onOperationDone(
+  state: SourceState,
+  operation: PlainOperation,
+  outcome: Outcome<void>,
+): void {
+  if (operation !== state.pendingOperation) return;
+  state.pendingOperation = null;
+  if (operation === 'flushStorage') return onStorageFlushed(state, outcome);
+  if (operation === 'fence') return onGuestFrozen(state, outcome);
+  if (operation === 'postcopy') return onPostcopyDone(state, outcome);
+  onSourceVmSettled(state, operation, outcome);
 }
 
-function stored(state: SourceState, token: string, outcome: Outcome<void>): void {
-  if (token === 'fence') return fenceStored(state, outcome);
-  if (token === 'outdated') return outdatedStored(state, outcome);
-  if (token === 'forgetFence') return fenceForgotten(state, outcome);
+function onRecordStored(state: SourceState, token: string, outcome: Outcome<void>): void {
+  if (token === 'fence') return onFreezeRecordStored(state, outcome);
+  if (token === 'outdated') return onOutdatedRecordStored(state, outcome);
+  if (token === 'forgetFence') return onFreezeRecordDeleted(state, outcome);
 }
 
-function linkUp(state: SourceState, peerRestarted: boolean): void {
+function onLinkUp(state: SourceState, peerRestarted: boolean): void {
   state.linkIsUp = true;
   state.hasPeerForgotten ||= peerRestarted && state.isPastNoReturn;
-  reattached(state, peerRestarted);
-  if (state.phase === 'committed' || state.phase === 'unconfirmed') return askPeer(state);
-  if (state.phase === 'switching' || state.phase === 'postcopy') return goOn(state);
+  onLinkRestored(state, peerRestarted);
+  if (state.phase === 'committed' || state.phase === 'unconfirmed') return queryDestination(state);
+  if (state.phase === 'switching' || state.phase === 'postcopy') return continuePostcopy(state);
   // The peer keeps the digests of received pages only in memory, so a restart loses them.
   if (state.phase === 'verifying' && peerRestarted) {
-    verificationFailed(state, unreachablePeer(state.options.to));
+    onVerificationFailed(state, peerUnreachableError(state.options.to));
   }
 }
 
-function linkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
+function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
   state.linkIsUp = false;
-  state.wasCutAfterFence ||= state.isPastNoReturn;
-  if (state.phase === 'fenced') return doubt(state, error);
-  if (state.phase === 'committed') return unconfirmed(state, error.message);
-  if (state.phase === 'verifying') return verificationFailed(state, error);
+  state.wasDisconnectedAfterFreeze ||= state.isPastNoReturn;
+  if (state.phase === 'fenced') return enterOutcomeUnknown(state, error);
+  if (state.phase === 'committed') return enterUnconfirmed(state, error.message);
+  if (state.phase === 'verifying') return onVerificationFailed(state, error);
   abandonRecheck(state, error);
-  interrupted(state, error, isRefusal);
+  onLinkInterrupted(state, error, isRefusal);
 }
 
-function timer(state: SourceState, id: string): void {
+function onTimer(state: SourceState, id: string): void {
   const { to } = state.options;
   const isAsking = state.phase === 'preparing' || state.phase === 'reattaching';
   // Ignore this timeout while the link is down. The separate timer for reconnecting then decides
   // when to give up.
-  if (id === 'prepare' && (isAsking || state.isPeerStarting) && state.cut === null) {
-    return fail(state, notPrepared(state));
+  if (id === 'prepare' && (isAsking || state.isPeerStarting) && state.linkOutage === null) {
+    return fail(state, prepareTimeoutError(state));
   }
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
-    return fail(state, timedOut(`${to} did not load "${state.options.terms.guestName}" in time`));
-  }
-  if (id === 'recheck')
-    return abandonRecheck(state, timedOut(`${to} did not repeat its check in time`));
-  if (id === 'flush' && state.busy === 'flushStorage') {
     return fail(
       state,
-      timedOut("the source's storage did not take the VM's cached writes in time"),
+      timeoutError(`${to} did not load "${state.options.terms.guestName}" in time`),
     );
   }
-  if (id === 'storage') return storageReady(state);
-  if (id === 'linger') return lingered(state);
-  if (id === 'pace') return wake(state);
-  if (id === 'grace') return graceOver(state);
+  if (id === 'recheck')
+    return abandonRecheck(state, timeoutError(`${to} did not repeat its check in time`));
+  if (id === 'flush' && state.pendingOperation === 'flushStorage') {
+    return fail(
+      state,
+      timeoutError("the source's storage did not take the VM's cached writes in time"),
+    );
+  }
+  if (id === 'storage') return onStorageReady(state);
+  if (id === 'linger') return onLingerExpired(state);
+  if (id === 'pace') return resumeHeldRounds(state);
+  if (id === 'grace') return onGraceExpired(state);
   if (id === 'propose') return proposePrepare(state);
-  if (id === 'outcome') return outcomeTimedOut(state);
-  if (id === 'ask') return ask(state);
+  if (id === 'outcome') return onOutcomeTimeout(state);
+  if (id === 'ask') return proposeAbortToLearnOwner(state);
   if (id === 'verify' && isComparing(state)) {
-    verificationFailed(state, timedOut(`${to} did not finish the verification in time`));
+    onVerificationFailed(state, timeoutError(`${to} did not finish the verification in time`));
   }
 }

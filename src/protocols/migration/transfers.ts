@@ -1,8 +1,8 @@
 /** How many of a link's transfers a migration keeps open, and whether the link has room for them. */
-import type { MigrationTerms } from './types.ts';
+import type { MigrationParameters } from './types.ts';
 
 /** A count for each direction of a link, as one of its two hosts sees it. */
-export interface Transfers {
+export interface TransferCounts {
   readonly sent: number;
   readonly received: number;
 }
@@ -11,15 +11,16 @@ export interface Transfers {
 const MIGRATION_TRANSFERS_MAX = 60;
 
 /** The source sends pages, device state, each disk and their cue. Each disk's hashes come back. */
-export function transfersOf(
-  { disks = [] }: Pick<MigrationTerms, 'disks'>,
+export function countTransfers(
+  { disks = [] }: Pick<MigrationParameters, 'disks'>,
   side: 'source' | 'destination',
-): Transfers {
+): TransferCounts {
   const [forth, back] = [disks.length === 0 ? 2 : 3 + disks.length, disks.length];
   return side === 'source' ? { sent: forth, received: back } : { sent: back, received: forth };
 }
 
-export function fitOnOneLink(all: readonly Transfers[]): boolean {
-  const total = (way: keyof Transfers): number => all.reduce((sum, each) => sum + each[way], 0);
+export function fitOnOneLink(all: readonly TransferCounts[]): boolean {
+  const total = (direction: keyof TransferCounts): number =>
+    all.reduce((sum, each) => sum + each[direction], 0);
   return Math.max(total('sent'), total('received')) <= MIGRATION_TRANSFERS_MAX;
 }

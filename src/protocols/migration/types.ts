@@ -57,7 +57,7 @@ export const JSON_BYTES_MAX: number = 64 * 1024;
 export const RECEIVED_BLOCK_PAGES = 4096;
 export const RECEIVED_REQUESTS_MAX = 4;
 
-export interface MigrationTerms {
+export interface MigrationParameters {
   readonly migrationId: string;
   readonly guestName: string;
   readonly guestKind: GuestKind;
@@ -95,7 +95,7 @@ export interface MigrationTerms {
 }
 
 export type MigrationMessage =
-  | { readonly type: 'prepareRequest'; readonly terms: MigrationTerms }
+  | { readonly type: 'prepareRequest'; readonly terms: MigrationParameters }
   | {
       readonly type: 'prepareReply';
       readonly outcome: Outcome<IncomingEndpoint>;
@@ -187,7 +187,7 @@ export type MigrationMessage =
  * Stored on the source as `fence/<migrationId>`. While this record exists, the source must not run
  * the VM, even after an agent restart.
  */
-export interface FenceRecord {
+export interface FreezeRecord {
   readonly migrationId: string;
   readonly guestName: string;
   readonly to: string;
@@ -234,14 +234,14 @@ export interface ArrivalRecord {
  */
 export interface IncomingRecord {
   readonly from: string;
-  readonly terms: MigrationTerms;
+  readonly terms: MigrationParameters;
   readonly reference: GuestReference;
 }
 
 /** `outgoing/<migrationId>` at the source: lets a restarted agent continue the rounds. */
 export interface OutgoingRecord {
   readonly to: string;
-  readonly terms: MigrationTerms;
+  readonly terms: MigrationParameters;
   readonly reference: GuestReference;
   /** The operator's options. Stored only for a held migration, whose cutover needs them. */
   readonly asked?: MigrateOptions;
@@ -254,7 +254,7 @@ export interface GuestRecord {
 }
 
 export type MigrationRecord =
-  | { readonly kind: 'fence'; readonly value: FenceRecord }
+  | { readonly kind: 'fence'; readonly value: FreezeRecord }
   | { readonly kind: 'arrival'; readonly value: ArrivalRecord }
   | { readonly kind: 'incoming'; readonly value: IncomingRecord }
   | { readonly kind: 'outgoing'; readonly value: OutgoingRecord }
@@ -315,17 +315,17 @@ export type CommonInput =
 export type Timed<I> = I & { readonly nowUs: number };
 
 /** Whether the migration continues when an agent dies and restarts during pre-copy. */
-export function outlivesAgents({ resumeGraceMs }: MigrationTerms): boolean {
+export function survivesAgentRestart({ resumeGraceMs }: MigrationParameters): boolean {
   return resumeGraceMs > 0;
 }
 
 /** Whether the received pages also survive an agent restart. If not, all pages are sent again. */
-export function isReattachable(terms: MigrationTerms): boolean {
-  return ABILITIES[terms.guestKind].canReattach && outlivesAgents(terms);
+export function isReattachable(parameters: MigrationParameters): boolean {
+  return ABILITIES[parameters.guestKind].canReattach && survivesAgentRestart(parameters);
 }
 
 /** The log message for a peer whose release cannot compare pages by keyed hash. */
-export function olderPeer(host: string): string {
+export function olderPeerMessage(host: string): string {
   return `${host} runs an older release, so pages are compared by CRC32C, which misses some differences`;
 }
 

@@ -1,12 +1,13 @@
 /** The reasons why a migration cannot be held, although it could run at once. */
 import { DwcpError } from '../../util/errors.ts';
-import { transfersOf } from './transfers.ts';
-import type { MigrationTerms } from './types.ts';
+import { countTransfers } from './transfers.ts';
+import type { MigrationParameters } from './types.ts';
 
 const HINT =
   'Only the direct path (shared RAM) can be held. Remove that cause, or migrate without --hold and --cutover-at; with --shared-ram, the next migration can be held.';
 
-const CROWDED_HINT = 'Cut over or cancel one of them, or migrate without --hold and --cutover-at.';
+const TOO_MANY_HOLDS_HINT =
+  'Cut over or cancel one of them, or migrate without --hold and --cutover-at.';
 /** A link carries 64 transfers (`kSendersMax`). The rest are left to migrations that are not held. */
 const HELD_TRANSFERS_MAX = 40;
 
@@ -14,25 +15,29 @@ const HELD_TRANSFERS_MAX = 40;
  * The refusal to hold a migration that needs QEMU's stream. QEMU decides itself when to send and
  * when to finish, and its stream does not survive an agent restart.
  */
-export function unholdable(vm: string, reason: string): DwcpError {
+export function cannotHoldError(vm: string, reason: string): DwcpError {
   const what = `the migration of "${vm}" cannot be held, because it needs QEMU's migration stream: ${reason}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: HINT });
 }
 
 /** The most transfers that the source of a held migration keeps open. */
-export function heldTransfers(terms: MigrationTerms): number {
-  return terms.isHeld === true ? transfersOf(terms, 'source').sent : 0;
+export function heldTransferCount(parameters: MigrationParameters): number {
+  return parameters.isHeld === true ? countTransfers(parameters, 'source').sent : 0;
 }
 
 /** Refuses a hold that would crowd out other migrations. Earlier holds keep `inUse` transfers to `to`. */
-export function refusalToHold(terms: MigrationTerms, to: string, inUse: number): DwcpError | null {
-  const needed = heldTransfers(terms);
+export function refusalToHold(
+  parameters: MigrationParameters,
+  to: string,
+  inUse: number,
+): DwcpError | null {
+  const needed = heldTransferCount(parameters);
   if (needed === 0 || inUse === 0 || inUse + needed <= HELD_TRANSFERS_MAX) return null;
-  const what = `the migration of "${terms.guestName}" cannot be held: the link to ${to} has as many held migrations as it can carry`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: CROWDED_HINT });
+  const what = `the migration of "${parameters.guestName}" cannot be held: the link to ${to} has as many held migrations as it can carry`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: TOO_MANY_HOLDS_HINT });
 }
 
 /** Tells these refusals from others with the same code, also after they have crossed a link. */
 export function isUnholdable({ hint }: { readonly hint: string | null }): boolean {
-  return [HINT, CROWDED_HINT].some((own) => hint?.endsWith(own));
+  return [HINT, TOO_MANY_HOLDS_HINT].some((knownHint) => hint?.endsWith(knownHint));
 }

@@ -4,10 +4,10 @@
  */
 import { assert } from '../../util/assert.ts';
 import { getU64, putU64 } from '../consensus/sessions/command.ts';
-import { joined } from '../consensus/sessions/table.ts';
+import { concatBytes } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
-const FIRST_CAPACITY = 256;
+const INITIAL_CAPACITY = 256;
 const UTF8_BYTES_PER_UNIT_MAX = 3;
 const utf8 = new TextEncoder();
 const fromUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
@@ -21,7 +21,7 @@ export function utf8Length(text: string): number {
 }
 
 export class ByteWriter {
-  #bytes = new Uint8Array(FIRST_CAPACITY);
+  #bytes = new Uint8Array(INITIAL_CAPACITY);
   #length = 0;
   /** What precedes `#bytes`. */
   readonly #parts: Uint8Array[] = [];
@@ -74,7 +74,7 @@ export class ByteWriter {
   }
 
   /** Like `append`, but without a copy, so `bytes` must never change. */
-  share(bytes: Uint8Array): this {
+  appendWithoutCopy(bytes: Uint8Array): this {
     if (this.#length > 0) this.#parts.push(this.#bytes.slice(0, this.#length));
     this.#length = 0;
     this.#parts.push(bytes);
@@ -94,7 +94,7 @@ export class ByteWriter {
   }
 
   finish(): Uint8Array {
-    if (this.#parts.length > 0) return joined(this.finishInParts());
+    if (this.#parts.length > 0) return concatBytes(this.finishInParts());
     return this.#bytes.slice(0, this.#length);
   }
 
@@ -147,21 +147,21 @@ export class ByteReader {
 
   byte(): number {
     const value = this.#bytes[this.#at];
-    if (value === undefined) return this.damaged(0);
+    if (value === undefined) return this.markDamaged(0);
     this.#at += 1;
     return value;
   }
 
   number(): number {
     const value = getU64(this.#bytes, this.#at);
-    if (value === null) return this.damaged(0);
+    if (value === null) return this.markDamaged(0);
     this.#at += U64_BYTES;
     return value;
   }
 
   flag(): boolean {
     const flag = this.byte();
-    return flag > 1 ? this.damaged(false) : flag === 1;
+    return flag > 1 ? this.markDamaged(false) : flag === 1;
   }
 
   optional<T>(read: () => T): T | null {
@@ -170,7 +170,8 @@ export class ByteReader {
 
   list<T>(read: () => T): T[] {
     const items: T[] = [];
-    for (let left = this.number(); left > 0 && !this.#isDamaged; left -= 1) items.push(read());
+    for (let remaining = this.number(); remaining > 0 && !this.#isDamaged; remaining -= 1)
+      items.push(read());
     return items;
   }
 
@@ -185,7 +186,7 @@ export class ByteReader {
   /** Passes over a document without decoding it. */
   skipDocument(): void {
     const length = this.number();
-    if (this.#at + length > this.#bytes.length) this.damaged(null);
+    if (this.#at + length > this.#bytes.length) this.markDamaged(null);
     else this.#at += length;
   }
 
@@ -199,12 +200,12 @@ export class ByteReader {
     const ascii = length <= NAME_BYTES_MAX ? this.#ascii(length) : null;
     if (ascii !== null) return ascii;
     const bytes = this.#bytes.subarray(this.#at, this.#at + length);
-    if (bytes.length < length) return this.damaged('');
+    if (bytes.length < length) return this.markDamaged('');
     this.#at += length;
     try {
       return fromUtf8.decode(bytes);
     } catch {
-      return this.damaged('');
+      return this.markDamaged('');
     }
   }
 
@@ -220,9 +221,9 @@ export class ByteReader {
     return String.fromCharCode(...codes);
   }
 
-  damaged<T>(instead: T): T {
+  markDamaged<T>(fallback: T): T {
     this.#isDamaged = true;
     this.#at = this.#bytes.length;
-    return instead;
+    return fallback;
   }
 }

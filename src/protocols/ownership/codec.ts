@@ -4,19 +4,19 @@
  */
 
 import type {
+  ConsensusRole,
   DocumentDraft,
   OwnershipAnswer,
   OwnershipCommand,
   OwnershipOrigin,
   OwnershipRefusal,
   ReplacedHost,
-  Seat,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
-import { readConsent, readTestimony, writeConsent, writeTestimony } from './era-codec.ts';
-import { readRan, writeRan } from './history/codec.ts';
+import { readAttestation, readConsent, writeAttestation, writeConsent } from './era-codec.ts';
+import { readRunReport, writeRunReport } from './history/codec.ts';
 import { readEnd, writeEnd } from './wanted.ts';
 
 /** A command's index is its encoded byte, so only append to this list. */
@@ -70,7 +70,7 @@ const REFUSALS: readonly OwnershipRefusal[] = [
 ];
 
 /** The roles that a host can have in consensus. A role's index is its encoded byte. */
-const SEATS: readonly Seat[] = ['none', 'learner', 'voter'];
+const CONSENSUS_ROLES: readonly ConsensusRole[] = ['none', 'learner', 'voter'];
 
 const ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK = 255;
@@ -108,7 +108,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'locate':
       return writer.name(command.host).name(command.address).finish();
     case 'seat':
-      writeSeat(writer.name(command.host), command.seat, command.replaces);
+      writeRoleChange(writer.name(command.host), command.seat, command.replaces);
       return writer.finish();
     case 'dismiss':
       return writer
@@ -117,7 +117,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
         .finish();
     case 'fence':
     case 'vouch':
-      return writeTestimony(writer, command).finish();
+      return writeAttestation(writer, command).finish();
     case 'consent':
       return writeConsent(writer.number(command.era), command).finish();
     case 'withdraw':
@@ -125,7 +125,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'put':
       return writeDraft(writer, command).finish();
     case 'ran':
-      return writeRan(writer, command).finish();
+      return writeRunReport(writer, command).finish();
     case 'ended':
       return writeEnd(writer.name(command.vm), command).finish();
     case 'waits':
@@ -162,7 +162,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       if (reader.isWhole) return prepare;
       return reader.byte() === COPIES_DISKS
         ? { ...prepare, copiesDisks: true }
-        : reader.damaged(null);
+        : reader.markDamaged(null);
     }
     case 'commit':
       return { type, ...readMigration(reader), host: name() };
@@ -178,12 +178,12 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'locate':
       return { type, host: name(), address: name() };
     case 'seat':
-      return { type, host: name(), ...readSeat(reader) };
+      return { type, host: name(), ...readRoleChange(reader) };
     case 'dismiss':
       return { type, host: name(), isFenced: reader.flag() };
     case 'fence':
     case 'vouch':
-      return readTestimony(reader, type);
+      return readAttestation(reader, type);
     case 'consent':
       return { type, era: reader.number(), ...readConsent(reader) };
     case 'withdraw':
@@ -195,7 +195,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'waits':
       return { type, vm: name(), host: name(), obstacle: name() };
     case 'ran':
-      return readRan(reader);
+      return readRunReport(reader);
     case 'batch':
       return readBatch(reader);
     case 'leases':
@@ -205,7 +205,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'upgrade':
       return { type, host: name(), identity: name() };
     default:
-      return reader.damaged(null);
+      return reader.markDamaged(null);
   }
 }
 
@@ -265,21 +265,25 @@ function readOrigin(reader: ByteReader): OwnershipOrigin {
     case 'claimed':
       return { type, operator: reader.name(), from: reader.name() };
     default:
-      return reader.damaged({ type: 'registered' });
+      return reader.markDamaged({ type: 'registered' });
   }
 }
 
-export function writeSeat(writer: ByteWriter, seat: Seat, replaces: ReplacedHost | null): void {
-  writer.byte(SEATS.indexOf(seat)).byte(replaces === null ? 0 : 1);
+export function writeRoleChange(
+  writer: ByteWriter,
+  role: ConsensusRole,
+  replaces: ReplacedHost | null,
+): void {
+  writer.byte(CONSENSUS_ROLES.indexOf(role)).byte(replaces === null ? 0 : 1);
   if (replaces !== null) writer.name(replaces.host).byte(replaces.isFenced ? 1 : 0);
 }
 
-export function readSeat(reader: ByteReader): {
-  readonly seat: Seat;
+export function readRoleChange(reader: ByteReader): {
+  readonly seat: ConsensusRole;
   readonly replaces: ReplacedHost | null;
 } {
   return {
-    seat: SEATS[reader.byte()] ?? reader.damaged('none'),
+    seat: CONSENSUS_ROLES[reader.byte()] ?? reader.markDamaged('none'),
     replaces: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
 }

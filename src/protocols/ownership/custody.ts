@@ -8,7 +8,7 @@ import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 
 /** A host's local record that it runs no process for a VM under this ownership epoch. */
-export interface OffNote {
+export interface OffRecord {
   readonly epoch: number;
   /**
    * True if the VM ran under this epoch, or failed to start. False if no start has been attempted
@@ -34,12 +34,12 @@ export type StartVerdict =
 /** Decides whether to start a VM that this host owns in the log but manages no process for. */
 export function startVerdict(
   entry: VmOwnership,
-  note: OffNote | null,
+  offRecord: OffRecord | null,
   history: VmHistory | null,
 ): StartVerdict {
   if (entry.migration !== null) return 'migrating';
-  if (note?.epoch !== entry.epoch) return 'mayRun';
-  if (note.isEnded) return 'renew';
+  if (offRecord?.epoch !== entry.epoch) return 'mayRun';
+  if (offRecord.isEnded) return 'renew';
   // The local record says that the VM was never started. If the replicated log says that it ran,
   // the record was restored from an older backup, and the VM may still be running.
   if (history?.ranEpoch === entry.epoch && entry.by.type !== 'migrated') return 'mayRun';

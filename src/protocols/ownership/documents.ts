@@ -12,9 +12,9 @@ import type {
   OwnershipRefusal,
 } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import type { Charter } from './charter.ts';
 import { readDraft, writeDraft } from './codec.ts';
 import { Drafts } from './drafts.ts';
+import type { EraVoting } from './era-voting.ts';
 import type { HostTable } from './hosts.ts';
 import { LoggedDocument } from './logged-document.ts';
 import { DOCUMENT_BYTES_MAX, FORMAT_3_CHARS_MAX } from './quota.ts';
@@ -23,17 +23,17 @@ const NOTES_MAX = 4096;
 
 export class Documents {
   readonly #drafts: Drafts;
-  readonly #charter: Charter;
+  readonly #eraVoting: EraVoting;
   readonly #hasFormat4: () => boolean;
   readonly #byPrefix = new Map<string, ReadonlyMap<string, LoggedDocument>>();
   #byKey = new Map<string, LoggedDocument>();
   #lastRevision = 0;
   #sizeBytes = 0;
 
-  constructor(hosts: HostTable, charter: Charter, hasFormat4: () => boolean) {
+  constructor(hosts: HostTable, eraVoting: EraVoting, hasFormat4: () => boolean) {
     this.#hasFormat4 = hasFormat4;
     this.#drafts = new Drafts(hosts);
-    this.#charter = charter;
+    this.#eraVoting = eraVoting;
   }
 
   get isUnused(): boolean {
@@ -55,15 +55,15 @@ export class Documents {
   withPrefix(prefix: string): ReadonlyMap<string, LoggedDocument> {
     const known = this.#byPrefix.get(prefix);
     if (known !== undefined) return known;
-    const found = [...this.#byKey.values()].filter(({ key }) => key.startsWith(prefix));
-    found.sort((a, b) => (a.key < b.key ? -1 : 1));
-    const byName = new Map(found.map((each) => [each.key.slice(prefix.length), each]));
+    const matchingDocuments = [...this.#byKey.values()].filter(({ key }) => key.startsWith(prefix));
+    matchingDocuments.sort((a, b) => (a.key < b.key ? -1 : 1));
+    const byName = new Map(matchingDocuments.map((each) => [each.key.slice(prefix.length), each]));
     this.#byPrefix.set(prefix, byName);
     return byName;
   }
 
   draftsOf(key: string): readonly DocumentDraft[] {
-    return this.#drafts.of(key);
+    return this.#drafts.forKey(key);
   }
 
   /** How many more voters must submit the same `text` under PBFT. */
@@ -144,7 +144,7 @@ export class Documents {
   }
 
   get #isVerifying(): boolean {
-    return this.#charter.era.engine === 'pbft';
+    return this.#eraVoting.era.engine === 'pbft';
   }
 
   /**
@@ -153,7 +153,7 @@ export class Documents {
    */
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byKey.values()], ({ encoded }) => writer.share(encoded));
+    writer.list([...this.#byKey.values()], ({ encoded }) => writer.appendWithoutCopy(encoded));
     writer.list(this.#drafts.all, (draft) => writeDraft(writer, draft));
   }
 

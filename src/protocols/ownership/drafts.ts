@@ -20,14 +20,14 @@ export class Drafts {
     this.#hosts = hosts;
   }
 
-  of(key: string): readonly DocumentDraft[] {
+  forKey(key: string): readonly DocumentDraft[] {
     return this.all.filter((draft) => draft.key === key);
   }
 
   /** How many more voters must submit the same `text`. */
   votersMissing({ key, text }: DocumentDraft): number {
     const voters = this.#hosts.voters();
-    const equal = this.of(key).filter((draft) => draft.text === text);
+    const equal = this.forKey(key).filter((draft) => draft.text === text);
     return weakQuorumOf(voters.length) - equal.filter(({ host }) => voters.includes(host)).length;
   }
 

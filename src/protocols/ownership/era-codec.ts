@@ -3,7 +3,13 @@
  * supporting statements that PBFT requires. It follows the conventions of `codec.ts`.
  */
 import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { Consent, EngineName, Era, Motion, Testimony } from '../../ports/ownership/types.ts';
+import type {
+  Attestation,
+  Consent,
+  EngineName,
+  Era,
+  EraProposal,
+} from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
 /** An engine's index is its encoded byte. */
@@ -22,8 +28,11 @@ export function readEra(reader: ByteReader): Era {
   };
 }
 
-export function writeConsent(writer: ByteWriter, { host, atMs, why, motion }: Consent): ByteWriter {
-  return writeMotion(writer.name(host).number(atMs).text(why), motion);
+export function writeConsent(
+  writer: ByteWriter,
+  { host, atMs, why, motion: proposal }: Consent,
+): ByteWriter {
+  return writeProposal(writer.name(host).number(atMs).text(why), proposal);
 }
 
 export function readConsent(reader: ByteReader): Consent {
@@ -31,17 +40,17 @@ export function readConsent(reader: ByteReader): Consent {
     host: reader.name(),
     atMs: reader.number(),
     why: reader.name(),
-    motion: readMotion(reader),
+    motion: readProposal(reader),
   };
 }
 
-export function writeMotion(writer: ByteWriter, motion: Motion): ByteWriter {
-  return writeEngine(writer, motion)
-    .optional(motion.adds, (host) => writer.name(host))
-    .optional(motion.removes, ({ host, isFenced }) => writer.name(host).byte(isFenced ? 1 : 0));
+export function writeProposal(writer: ByteWriter, proposal: EraProposal): ByteWriter {
+  return writeEngine(writer, proposal)
+    .optional(proposal.adds, (host) => writer.name(host))
+    .optional(proposal.removes, ({ host, isFenced }) => writer.name(host).byte(isFenced ? 1 : 0));
 }
 
-function readMotion(reader: ByteReader): Motion {
+function readProposal(reader: ByteReader): EraProposal {
   return {
     ...readEngine(reader),
     adds: reader.optional(() => reader.name()),
@@ -53,14 +62,14 @@ function readMotion(reader: ByteReader): Motion {
  * Encodes a host's statement in support of a VM's change of owner. The caller writes the
  * statement's type.
  */
-export function writeTestimony(
+export function writeAttestation(
   writer: ByteWriter,
-  { vm, epoch, host, inFavourOf }: Testimony,
+  { vm, epoch, host, inFavourOf }: Attestation,
 ): ByteWriter {
   return writer.name(vm).number(epoch).name(host).name(inFavourOf);
 }
 
-export function readTestimony(reader: ByteReader, type: Testimony['type']): Testimony {
+export function readAttestation(reader: ByteReader, type: Attestation['type']): Attestation {
   return {
     type,
     vm: reader.name(),
@@ -88,7 +97,7 @@ function readEngine(reader: ByteReader): KeyedEngine {
     signature: reader.document(),
   });
   return {
-    engine: ENGINES[reader.byte()] ?? reader.damaged('raft'),
+    engine: ENGINES[reader.byte()] ?? reader.markDamaged('raft'),
     voterKeys: reader.list(readVoterKey),
   };
 }

@@ -8,13 +8,13 @@
  */
 
 import type {
+  EraProposal,
   GroupHost,
   HostCommand,
-  Motion,
   OwnershipRefusal,
 } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
-import { readSeat, writeSeat } from './codec.ts';
+import { readRoleChange, writeRoleChange } from './codec.ts';
 
 /**
  * Recently removed hosts are remembered, because the consensus engine must reach them until its own
@@ -45,7 +45,7 @@ export class HostTable {
   constructor(initialVoters: readonly string[], hostsMax: number) {
     this.#initialVoters = initialVoters;
     this.#hostsMax = hostsMax;
-    this.found();
+    this.resetToInitialVoters();
   }
 
   /** A counter that increases with every change to the membership table. */
@@ -82,13 +82,14 @@ export class HostTable {
 
   /** The names of the voting hosts, sorted. */
   voters(): readonly string[] {
-    return this.list().flatMap(({ host, seat }) => (seat === 'voter' ? host : []));
+    return this.list().flatMap(({ host, seat: role }) => (role === 'voter' ? host : []));
   }
 
   /** The host with this number, even if recently dismissed. Null for an unknown number. */
   hostOf(number: number): string | null {
-    for (const { host, number: its } of this.#hosts.values()) if (its === number) return host;
-    return this.#dismissed.find(([, its]) => its === number)?.[0] ?? null;
+    for (const { host, number: hostNumber } of this.#hosts.values())
+      if (hostNumber === number) return host;
+    return this.#dismissed.find(([, hostNumber]) => hostNumber === number)?.[0] ?? null;
   }
 
   numberOf(host: string): number | null {
@@ -105,9 +106,9 @@ export class HostTable {
       case 'join':
         return this.#join(command.host);
       case 'locate':
-        return this.#locate(command);
+        return this.#setAddress(command);
       case 'seat':
-        return this.#seat(command, isInUse);
+        return this.#setRole(command, isInUse);
       case 'dismiss':
         return this.#dismiss(command, isInUse);
     }
@@ -118,7 +119,7 @@ export class HostTable {
    * log. A new voter need not catch up as a learner first, because all voters begin that log with
    * the same state.
    */
-  reseat({ adds, removes }: Motion): void {
+  reseat({ adds, removes }: EraProposal): void {
     if (adds !== null) {
       this.#join(adds);
       const added = this.get(adds);
@@ -129,8 +130,12 @@ export class HostTable {
 
   /** For a forced recovery: only these hosts vote from now on. */
   keepVoters(voters: readonly string[]): void {
-    for (const known of this.list()) {
-      this.#set({ ...known, seat: voters.includes(known.host) ? 'voter' : 'none', replaces: null });
+    for (const hostRecord of this.list()) {
+      this.#set({
+        ...hostRecord,
+        seat: voters.includes(hostRecord.host) ? 'voter' : 'none',
+        replaces: null,
+      });
     }
   }
 
@@ -142,25 +147,25 @@ export class HostTable {
     return null;
   }
 
-  #locate({ host, address }: HostCommand & { type: 'locate' }): OwnershipRefusal | null {
-    const known = this.#hosts.get(host);
-    if (known === undefined) return 'unknownHost';
-    if (known.address !== address) this.#set({ ...known, address });
+  #setAddress({ host, address }: HostCommand & { type: 'locate' }): OwnershipRefusal | null {
+    const hostRecord = this.#hosts.get(host);
+    if (hostRecord === undefined) return 'unknownHost';
+    if (hostRecord.address !== address) this.#set({ ...hostRecord, address });
     return null;
   }
 
-  #seat(
-    { host, seat, replaces }: HostCommand & { type: 'seat' },
+  #setRole(
+    { host, seat: role, replaces }: HostCommand & { type: 'seat' },
     isInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
-    const known = this.#hosts.get(host);
-    if (known === undefined) return 'unknownHost';
-    if (known.seat === seat || known.seat === 'voter') {
-      return seat === 'none' && known.seat === 'voter' ? 'otherSeat' : null;
+    const hostRecord = this.#hosts.get(host);
+    if (hostRecord === undefined) return 'unknownHost';
+    if (hostRecord.seat === role || hostRecord.seat === 'voter') {
+      return role === 'none' && hostRecord.seat === 'voter' ? 'otherSeat' : null;
     }
-    if (seat === 'voter') return this.#giveVote(known, isInUse);
+    if (role === 'voter') return this.#promoteToVoter(hostRecord, isInUse);
     if (replaces !== null && this.#hosts.get(replaces.host)?.seat !== 'voter') return 'unknownHost';
-    this.#set({ ...known, seat, replaces: seat === 'learner' ? replaces : null });
+    this.#set({ ...hostRecord, seat: role, replaces: role === 'learner' ? replaces : null });
     return null;
   }
 
@@ -168,7 +173,7 @@ export class HostTable {
    * Promotes a learner. The voter that it replaces is removed in the same entry, so that exactly
    * one of the two votes at any time.
    */
-  #giveVote(host: GroupHost, isInUse: (host: string) => boolean): OwnershipRefusal | null {
+  #promoteToVoter(host: GroupHost, isInUse: (host: string) => boolean): OwnershipRefusal | null {
     if (host.seat !== 'learner') return 'otherSeat';
     const { replaces } = host;
     if (replaces !== null && this.#hosts.has(replaces.host)) {
@@ -183,28 +188,28 @@ export class HostTable {
     { host, isFenced }: HostCommand & { type: 'dismiss' },
     isInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
-    const known = this.#hosts.get(host);
-    if (known === undefined) return null;
-    if (known.seat === 'voter' && this.voters().length === 1) return 'lastVoter';
+    const hostRecord = this.#hosts.get(host);
+    if (hostRecord === undefined) return null;
+    if (hostRecord.seat === 'voter' && this.voters().length === 1) return 'lastVoter';
     if (!isFenced && isInUse(host)) return 'hostInUse';
     this.#remove(host);
     return null;
   }
 
   #set(host: GroupHost): void {
-    this.#changed();
+    this.#markChanged();
     this.#hosts.set(host.host, host);
   }
 
   #remove(host: string): void {
     const number = this.#hosts.get(host)?.number;
     if (number === undefined) return;
-    this.#changed();
+    this.#markChanged();
     this.#hosts.delete(host);
     this.#dismissed = [...this.#dismissed, [host, number] as const].slice(-DISMISSED_KEPT_MAX);
   }
 
-  #changed(): void {
+  #markChanged(): void {
     this.#isBootstrapping = false;
     this.#version += 1;
   }
@@ -212,11 +217,11 @@ export class HostTable {
   /** Sets the initial voters on a host that learns them only after it started. */
   bootstrapWith(initialVoters: readonly string[]): void {
     this.#initialVoters = initialVoters;
-    this.found();
+    this.resetToInitialVoters();
   }
 
   /** Resets the table to the initial voters. */
-  found(): void {
+  resetToInitialVoters(): void {
     const numbers = initialVoterNumbers(this.#initialVoters);
     this.#hosts = new Map([...numbers].map(([host, number]) => [host, newHost(host, number)]));
     this.#dismissed = [];
@@ -228,20 +233,20 @@ export class HostTable {
   write(writer: ByteWriter): void {
     const hosts = this.list();
     writer.number(this.#nextNumber).number(hosts.length);
-    for (const { host, number, address, seat, replaces } of hosts) {
-      writeSeat(writer.name(host).number(number).name(address), seat, replaces);
+    for (const { host, number, address, seat: role, replaces } of hosts) {
+      writeRoleChange(writer.name(host).number(number).name(address), role, replaces);
     }
     writer.byte(this.#dismissed.length);
     for (const [host, number] of this.#dismissed) writer.name(host).number(number);
   }
 
   read(reader: ByteReader): void {
-    this.#changed();
+    this.#markChanged();
     this.#hosts = new Map();
     this.#nextNumber = reader.number();
-    for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
+    for (let remaining = reader.number(); remaining > 0 && !reader.isDamaged; remaining -= 1) {
       const [host, number, address] = [reader.name(), reader.number(), reader.name()];
-      this.#hosts.set(host, { host, number, address, ...readSeat(reader) });
+      this.#hosts.set(host, { host, number, address, ...readRoleChange(reader) });
     }
     this.#dismissed = Array.from({ length: reader.byte() }, () => {
       return [reader.name(), reader.number()] as const;

@@ -16,17 +16,17 @@ import type { WantedCommand } from '../../ports/ownership/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
 import { recoveryOf } from '../recovery/record.ts';
+import { Attestations } from './attestations.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
-import { Charter } from './charter.ts';
 import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
 import { isGuarded } from './collections/codec.ts';
 import { Collections } from './collections/collections.ts';
 import { Leases } from './collections/leases.ts';
 import { Documents } from './documents.ts';
+import { EraVoting } from './era-voting.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
-import { rule, type VmCommand, type VmRecord } from './rules.ts';
-import { Testimonies } from './testimonies.ts';
+import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
 import { Upgrade } from './upgrade.ts';
 import { WantedStates } from './wanted.ts';
 
@@ -43,7 +43,7 @@ export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
  * Marks a snapshot that starts with the host table; no epoch is this high. Until the membership
  * changes, snapshots keep the first release's format, so that old and new hosts can work together.
  */
-const WITH_HOSTS = 2 ** 52;
+const HOST_TABLE_MARKER = 2 ** 52;
 
 /** A host's latest agent start, as recorded in the log to detect cloned data directories. */
 export interface HostBoot {
@@ -73,8 +73,8 @@ export class OwnershipMachine implements Application {
   readonly #onChange: (vm: string, now: VmOwnership | null) => void;
   readonly #onHosts: () => void;
   readonly hosts: HostTable;
-  readonly charter: Charter;
-  readonly testimonies: Testimonies;
+  readonly eraVoting: EraVoting;
+  readonly attestations: Attestations;
   readonly documents: Documents;
   readonly collections: Collections;
   readonly leases: Leases;
@@ -87,19 +87,19 @@ export class OwnershipMachine implements Application {
    * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
    * repeats an epoch.
    */
-  #epochGone = 0;
+  #highestRetiredEpoch = 0;
 
   constructor(options: OwnershipMachineOptions = {}) {
     this.#limits = options.limits ?? OWNERSHIP_LIMITS;
     this.#onChange = options.onChange ?? (() => {});
     this.#onHosts = options.onHosts ?? (() => {});
     this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
-    this.charter = new Charter(options.engine ?? 'raft', this.hosts);
-    this.testimonies = new Testimonies(this.hosts);
-    this.documents = new Documents(this.hosts, this.charter, () => this.upgrade.isLatest);
+    this.eraVoting = new EraVoting(options.engine ?? 'raft', this.hosts);
+    this.attestations = new Attestations(this.hosts);
+    this.documents = new Documents(this.hosts, this.eraVoting, () => this.upgrade.isLatest);
     const recoveries = (): number => recoveryOf(this).formerIdentities.length;
     this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveries });
-    this.collections = new Collections(this.hosts, this.charter, this.leases, recoveries);
+    this.collections = new Collections(this.hosts, this.eraVoting, this.leases, recoveries);
     this.upgrade = new Upgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.bootOf(host)?.nonce ?? null]),
     );
@@ -114,7 +114,7 @@ export class OwnershipMachine implements Application {
   }
 
   /** False for a command that older releases cannot decode, while such a release may still apply the log. */
-  knows(command: OwnershipCommand): boolean {
+  supportsCommand(command: OwnershipCommand): boolean {
     if (command.type === 'ended' || command.type === 'waits') return this.upgrade.isLatest;
     if (command.type === 'leases') return this.upgrade.allowsLeases;
     if (command.type === 'batch' && isGuarded(command)) return this.upgrade.hasLeases;
@@ -127,11 +127,11 @@ export class OwnershipMachine implements Application {
 
   /** Sorted by name. */
   list(): readonly VmOwnership[] {
-    return sorted(this.#vms).map(([, { state }]) => state);
+    return sortedEntries(this.#vms).map(([, { state }]) => state);
   }
 
-  get highestEpochGone(): number {
-    return this.#epochGone;
+  get highestRetiredEpoch(): number {
+    return this.#highestRetiredEpoch;
   }
 
   bootOf(host: string): HostBoot | null {
@@ -141,8 +141,8 @@ export class OwnershipMachine implements Application {
   /**
    * The hosts that may still run dwcp's first release, which had only Raft and a fixed voter set.
    */
-  notUpgraded(): readonly string[] {
-    const { number, engine } = this.charter.era;
+  hostsNotUpgraded(): readonly string[] {
+    const { number, engine } = this.eraVoting.era;
     if (number > 1 || engine === 'pbft') return [];
     const initialVoters = this.hosts.initialVoters.filter((host) => this.hosts.has(host));
     return initialVoters.filter((host) => !this.bootOf(host)?.nonce.startsWith(UPGRADED_MARK));
@@ -151,9 +151,9 @@ export class OwnershipMachine implements Application {
   /**
    * The hosts known to run dwcp's first release, which cannot apply `command` and would diverge.
    */
-  outdatedBy(command: HostCommand | null): readonly string[] {
+  hostsUnableToApply(command: HostCommand | null): readonly string[] {
     const leaving = command?.type === 'dismiss' ? command.host : null;
-    return this.notUpgraded().filter((host) => this.#boots.has(host) && host !== leaving);
+    return this.hostsNotUpgraded().filter((host) => this.#boots.has(host) && host !== leaving);
   }
 
   /** Bytes that do not decode to a command change nothing, and are refused with `unknownVm`. */
@@ -164,18 +164,18 @@ export class OwnershipMachine implements Application {
   }
 
   apply(command: OwnershipCommand): OwnershipAnswer {
-    const isOpen = this.charter.carried === null;
+    const isOpen = this.eraVoting.passedProposal === null;
     if (command.type === 'upgrade' && isOpen) this.#upgrade(command.identity);
-    if (!this.knows(command)) return refused('unknownVm');
-    if (!isOpen) return refused('eraOver');
+    if (!this.supportsCommand(command)) return refusalAnswer('unknownVm');
+    if (!isOpen) return refusalAnswer('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
-    if (hostsOf(command).some((host) => !this.hosts.has(host))) return refused('unknownHost');
+    if (hostsOf(command).some((host) => !this.hosts.has(host))) return refusalAnswer('unknownHost');
     switch (command.type) {
       case 'upgrade':
         return answerOf(null);
       case 'ran': {
-        const refusal = this.histories.ran(command);
-        this.wanted.ran(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
+        const refusal = this.histories.recordRun(command);
+        this.wanted.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
         return answerOf(refusal);
       }
       case 'ended':
@@ -187,20 +187,20 @@ export class OwnershipMachine implements Application {
       case 'leases':
         return this.#applyToLeases(command);
       case 'begin':
-        return this.#begin(command);
+        return this.#recordAgentStart(command);
       case 'consent':
       case 'withdraw':
-        return answerOf(this.charter.apply(command, (host) => this.isNeeded(host)));
+        return answerOf(this.eraVoting.apply(command, (host) => this.isNeeded(host)));
       case 'fence':
       case 'vouch':
-        return answerOf(this.testimonies.apply(command, this.get(command.vm)));
+        return answerOf(this.attestations.apply(command, this.get(command.vm)));
       case 'put':
       case 'annotate':
       case 'barrier':
         // While any host may still run dwcp's first release, which does not know these commands,
         // refuse them with the same code as it does. Snapshots contain the answers, so all replicas
         // must give the same one.
-        if (this.notUpgraded().length > 0) return refused('unknownVm');
+        if (this.hostsNotUpgraded().length > 0) return refusalAnswer('unknownVm');
         return this.#applyToDocuments(command);
       default:
         return this.#applyToVm(command);
@@ -214,18 +214,18 @@ export class OwnershipMachine implements Application {
   beginEra(lastState: Uint8Array): void {
     this.restore(lastState);
     // A host that is added again has lost its data directory, so its boot count starts over.
-    this.#boots.delete(this.charter.carried?.adds ?? '');
-    this.charter.beginNextEra();
-    if (this.charter.era.engine === 'pbft') this.leases.revoke(() => true);
+    this.#boots.delete(this.eraVoting.passedProposal?.adds ?? '');
+    this.eraVoting.beginNextEra();
+    if (this.eraVoting.era.engine === 'pbft') this.leases.revoke(() => true);
     this.#forgetDismissed();
   }
 
   /** For a forced recovery: replaces all entries. No later epoch is `epoch` or lower. */
   replaceOwners(entries: readonly VmOwnership[], epoch: number): void {
     this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
-    this.#epochGone = epoch;
+    this.#highestRetiredEpoch = epoch;
     for (const entry of entries) {
-      this.histories.recovered(entry);
+      this.histories.onRecovered(entry);
       this.wanted.forget(entry.vm);
     }
   }
@@ -240,37 +240,39 @@ export class OwnershipMachine implements Application {
   }
 
   /** The VMs that this host owns or is receiving. */
-  inUse(host: string): readonly VmOwnership[] {
+  vmsOnHost(host: string): readonly VmOwnership[] {
     return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
 
   /** The VMs whose only up-to-date disks or memory may be on `host`. */
-  lastCopiesOn(host: string): readonly string[] {
-    return this.histories.lastCopiesOn(host, (vm) => this.#vms.has(vm));
+  vmsWithLastCopyOn(host: string): readonly string[] {
+    return this.histories.vmsWithLastCopyOn(host, (vm) => this.#vms.has(vm));
   }
 
   /** Whether a VM depends on the host, which then can be removed only if declared powered off. */
   isNeeded(host: string): boolean {
-    return this.inUse(host).length > 0 || this.lastCopiesOn(host).length > 0;
+    return this.vmsOnHost(host).length > 0 || this.vmsWithLastCopyOn(host).length > 0;
   }
 
   #upgrade(identity: string): void {
     const hadHistories = this.isUpgraded;
     this.upgrade.apply(identity);
     if (hadHistories || !this.isUpgraded) return;
-    for (const vm of this.list()) this.histories.ownerChanged(vm);
+    for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
   #applyToWanted(command: WantedCommand): OwnershipAnswer {
-    if (!this.documents.byKey.has(DEFINITION_PREFIX + command.vm)) return refused('unknownVm');
-    const trustsHosts = this.charter.era.engine === 'raft';
+    if (!this.documents.byKey.has(DEFINITION_PREFIX + command.vm))
+      return refusalAnswer('unknownVm');
+    const trustsHosts = this.eraVoting.era.engine === 'raft';
     return answerOf(this.wanted.apply(command, this.histories.get(command.vm), trustsHosts));
   }
 
   #applyToLeases(command: LeaseCommand): OwnershipAnswer {
     // One host's word that a lease has expired is not enough under PBFT.
-    if (this.charter.era.engine === 'pbft') return refused('notVouched');
-    if (command.bootCount !== this.bootOf(command.host)?.bootCount) return refused('otherEpoch');
+    if (this.eraVoting.era.engine === 'pbft') return refusalAnswer('notVouched');
+    if (command.bootCount !== this.bootOf(command.host)?.bootCount)
+      return refusalAnswer('otherEpoch');
     this.upgrade.beginLeases();
     this.leases.apply(command);
     return answerOf(null);
@@ -286,7 +288,7 @@ export class OwnershipMachine implements Application {
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
     // dwcp's first release cannot change membership, and refuses such commands with this code.
-    if (this.outdatedBy(command).length > 0) return refused('unknownVm');
+    if (this.hostsUnableToApply(command).length > 0) return refusalAnswer('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isNeeded(host));
     const after = this.hosts.list();
@@ -299,35 +301,35 @@ export class OwnershipMachine implements Application {
 
   #applyToVm(command: VmCommand): OwnershipAnswer {
     const before = this.#vms.get(command.vm) ?? null;
-    const ruling = rule(before, command, this.#epochGone + 1);
+    const ruling = applyVmCommand(before, command, this.#highestRetiredEpoch + 1);
     if (!ruling.ok) return { ok: false, code: ruling.code, vm: before?.state ?? null };
     const { next } = ruling;
     if (next === before) return { ok: true, vm: before?.state ?? null };
     const unproven =
-      this.charter.era.engine === 'pbft' ? this.testimonies.refusalOf(command) : null;
+      this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null;
     if (unproven !== null) return { ok: false, code: unproven, vm: before?.state ?? null };
-    this.testimonies.forget(({ vm }) => vm === command.vm);
+    this.attestations.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
     const vmsMax = this.#limits.vms * (this.upgrade.isLatest ? 2 : 1);
     if (isNew && this.#vms.size >= vmsMax) return { ok: false, code: 'full', vm: null };
     if (next === null) {
       this.#vms.delete(command.vm);
-      this.#epochGone = Math.max(this.#epochGone, before?.state.epoch ?? 0);
+      this.#highestRetiredEpoch = Math.max(this.#highestRetiredEpoch, before?.state.epoch ?? 0);
     } else {
       this.#vms.set(command.vm, next);
     }
     const now = next?.state ?? null;
-    if (this.isUpgraded) this.#remember(command, before?.state ?? null, now);
+    if (this.isUpgraded) this.#updateHistory(command, before?.state ?? null, now);
     if (now !== before?.state) this.#onChange(command.vm, now);
     return { ok: true, vm: now };
   }
 
-  #remember(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
-    if (now === null) return this.histories.stopped();
-    if (command.type === 'claim') this.wanted.claimed(now.vm, now.epoch, command.operator);
-    if (now.epoch !== before?.epoch) return this.histories.ownerChanged(now);
+  #updateHistory(command: VmCommand, before: VmOwnership | null, now: VmOwnership | null): void {
+    if (now === null) return this.histories.onVmStopped();
+    if (command.type === 'claim') this.wanted.recordClaim(now.vm, now.epoch, command.operator);
+    if (now.epoch !== before?.epoch) return this.histories.onOwnerChanged(now);
     if (command.type === 'prepare' && command.copiesDisks) {
-      this.histories.copyPrepared(now.vm, command.migrationId);
+      this.histories.recordDiskCopy(now.vm, command.migrationId);
     }
   }
 
@@ -336,23 +338,23 @@ export class OwnershipMachine implements Application {
    * as its original, so whichever starts second is refused. A directory restored from an old backup
    * has too low a count.
    */
-  #begin({ host, bootCount, nonce }: BeginCommand): OwnershipAnswer {
-    const known = this.#boots.get(host);
-    const isRepeated = known?.bootCount === bootCount && known.nonce === nonce;
+  #recordAgentStart({ host, bootCount, nonce }: BeginCommand): OwnershipAnswer {
+    const recordedBoot = this.#boots.get(host);
+    const isRepeated = recordedBoot?.bootCount === bootCount && recordedBoot.nonce === nonce;
     if (isRepeated) return { ok: true, vm: null };
-    const isStale = known !== undefined && bootCount <= known.bootCount;
-    if (isStale || !this.upgrade.admits(nonce, known?.nonce ?? null)) {
+    const isStale = recordedBoot !== undefined && bootCount <= recordedBoot.bootCount;
+    if (isStale || !this.upgrade.acceptsNonce(nonce, recordedBoot?.nonce ?? null)) {
       return { ok: false, code: 'clonedDirectory', vm: null };
     }
-    if (known === undefined && this.#boots.size >= this.#limits.hosts) {
+    if (recordedBoot === undefined && this.#boots.size >= this.#limits.hosts) {
       return { ok: false, code: 'full', vm: null };
     }
     this.#boots.set(host, { bootCount, nonce });
-    this.histories.hostStarted(host);
-    this.collections.hostStarted(host, bootCount);
+    this.histories.onHostStarted(host);
+    this.collections.onHostStarted(host, bootCount);
     this.leases.revoke((holder) => holder === host);
     // A host that starts is no longer powered off, so drop the voters' statements that it is.
-    this.testimonies.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
+    this.attestations.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
   }
 
@@ -366,13 +368,13 @@ export class OwnershipMachine implements Application {
 
   #write(): ByteWriter {
     const writer = new ByteWriter();
-    if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(WITH_HOSTS));
-    writer.number(this.#epochGone).number(this.#boots.size);
-    for (const [host, { bootCount, nonce }] of sorted(this.#boots)) {
+    if (!this.hosts.isBootstrapping) this.hosts.write(writer.number(HOST_TABLE_MARKER));
+    writer.number(this.#highestRetiredEpoch).number(this.#boots.size);
+    for (const [host, { bootCount, nonce }] of sortedEntries(this.#boots)) {
       writer.name(host).number(bootCount).name(nonce);
     }
     writer.number(this.#vms.size);
-    for (const [, { state, aborted }] of sorted(this.#vms)) {
+    for (const [, { state, aborted }] of sortedEntries(this.#vms)) {
       writeVm(writer, state);
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
@@ -380,9 +382,9 @@ export class OwnershipMachine implements Application {
     // Trailing sections are omitted while unused, because an older release can read a snapshot only
     // if it ends before the first section unknown to that release.
     const hasDocuments = this.isUpgraded || !this.documents.isUnused;
-    if (hasDocuments || !this.charter.isBootstrapping || !this.testimonies.isEmpty) {
-      this.charter.write(writer);
-      this.testimonies.write(writer);
+    if (hasDocuments || !this.eraVoting.isBootstrapping || !this.attestations.isEmpty) {
+      this.eraVoting.write(writer);
+      this.attestations.write(writer);
     }
     if (hasDocuments) this.documents.write(writer);
     if (this.isUpgraded) {
@@ -402,9 +404,9 @@ export class OwnershipMachine implements Application {
     this.#vms = new Map();
     this.#boots = new Map();
     const first = reader.number();
-    if (first === WITH_HOSTS) this.hosts.read(reader);
-    else this.hosts.found();
-    this.#epochGone = first === WITH_HOSTS ? reader.number() : first;
+    if (first === HOST_TABLE_MARKER) this.hosts.read(reader);
+    else this.hosts.resetToInitialVoters();
+    this.#highestRetiredEpoch = first === HOST_TABLE_MARKER ? reader.number() : first;
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
       this.#boots.set(reader.name(), { bootCount: reader.number(), nonce: reader.name() });
     }
@@ -414,11 +416,11 @@ export class OwnershipMachine implements Application {
       this.#vms.set(state.vm, { state, aborted });
     }
     if (reader.isWhole) {
-      this.charter.found();
-      this.testimonies.forget(() => true);
+      this.eraVoting.bootstrap();
+      this.attestations.forget(() => true);
     } else {
-      this.charter.read(reader);
-      this.testimonies.read(reader);
+      this.eraVoting.read(reader);
+      this.attestations.read(reader);
     }
     this.documents.read(reader);
     this.upgrade.read(reader);
@@ -428,10 +430,10 @@ export class OwnershipMachine implements Application {
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHosts();
-    this.#tellDifferences(before);
+    this.#reportChangesSince(before);
   }
 
-  #tellDifferences(before: ReadonlyMap<string, VmRecord>): void {
+  #reportChangesSince(before: ReadonlyMap<string, VmRecord>): void {
     for (const vm of [...new Set([...before.keys(), ...this.#vms.keys()])].sort()) {
       const [was, now] = [before.get(vm)?.state ?? null, this.get(vm)];
       if (!isSame(was, now)) this.#onChange(vm, now);
@@ -458,10 +460,10 @@ function hostsOf(command: OwnershipCommand): readonly string[] {
 }
 
 function answerOf(refusal: OwnershipRefusal | null): OwnershipAnswer {
-  return refusal === null ? { ok: true, vm: null } : refused(refusal);
+  return refusal === null ? { ok: true, vm: null } : refusalAnswer(refusal);
 }
 
-function refused(code: OwnershipRefusal): OwnershipAnswer {
+function refusalAnswer(code: OwnershipRefusal): OwnershipAnswer {
   return { ok: false, code, vm: null };
 }
 
@@ -475,7 +477,7 @@ function isSame(a: VmOwnership | null, b: VmOwnership | null): boolean {
   return left?.length === right?.length && left?.every((byte, at) => byte === right?.[at]) === true;
 }
 
-function sorted<T>(map: ReadonlyMap<string, T>): readonly (readonly [string, T])[] {
+function sortedEntries<T>(map: ReadonlyMap<string, T>): readonly (readonly [string, T])[] {
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1));
 }
 

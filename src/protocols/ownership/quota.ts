@@ -20,7 +20,7 @@ export const DOCUMENT_BYTES_MAX: number = 96 * MIB;
  */
 export type Purpose = 'operator' | 'upkeep' | 'restore' | 'drain';
 
-const SHARES: Readonly<Record<Purpose, number>> = {
+const QUOTA_FRACTIONS: Readonly<Record<Purpose, number>> = {
   operator: 64 * MIB,
   upkeep: 80 * MIB,
   // Above all that a backup can hold, because a restore adds a mark to each definition.
@@ -34,5 +34,7 @@ export const PBFT_SWITCH_BYTES_MAX: number = 2 * PBFT_OPERATOR_BYTES;
 
 /** The size of all documents up to which a host proposes a change that adds to it. */
 export function quotaBytes(purpose: Purpose, engine: EngineName): number {
-  return purpose === 'operator' && engine === 'pbft' ? PBFT_OPERATOR_BYTES : SHARES[purpose];
+  return purpose === 'operator' && engine === 'pbft'
+    ? PBFT_OPERATOR_BYTES
+    : QUOTA_FRACTIONS[purpose];
 }

@@ -4,12 +4,12 @@
  * stays aborted.
  */
 import type {
+  Attestation,
   DocumentCommand,
   EraCommand,
   HostCommand,
   OwnershipCommand,
   OwnershipRefusal,
-  Testimony,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 
@@ -32,18 +32,22 @@ export type VmCommand = Exclude<
   OwnershipCommand,
   | HostCommand
   | EraCommand
-  | Testimony
+  | Attestation
   | DocumentCommand
   | { readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'leases' | 'ended' | 'waits' }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */
-export type Ruling =
+export type CommandResult =
   | { readonly ok: true; readonly next: VmRecord | null }
   | { readonly ok: false; readonly code: OwnershipRefusal };
 
 /** `newEpoch` is the epoch to assign if the command registers a new VM. */
-export function rule(record: VmRecord | null, command: VmCommand, newEpoch: number): Ruling {
+export function applyVmCommand(
+  record: VmRecord | null,
+  command: VmCommand,
+  newEpoch: number,
+): CommandResult {
   switch (command.type) {
     case 'register':
       return register(record, command, newEpoch);
@@ -66,16 +70,20 @@ function register(
   record: VmRecord | null,
   { vm, host }: Command<'register'>,
   newEpoch: number,
-): Ruling {
-  if (record !== null) return record.state.owner === host ? ruled(record) : refused('otherOwner');
+): CommandResult {
+  if (record !== null)
+    return record.state.owner === host ? accepted(record) : refused('otherOwner');
   const by = { type: 'registered' } as const;
-  return ruled(owned({ vm, owner: host, epoch: newEpoch, by, migration: null }));
+  return accepted(newRecord({ vm, owner: host, epoch: newEpoch, by, migration: null }));
 }
 
 /**
  * Refused while a migration is prepared, because its destination may have the only copy of the VM.
  */
-function unregister(record: VmRecord | null, { host, epoch }: Command<'unregister'>): Ruling {
+function unregister(
+  record: VmRecord | null,
+  { host, epoch }: Command<'unregister'>,
+): CommandResult {
   if (record === null) return { ok: true, next: null };
   const { state } = record;
   if (state.owner !== host) return refused('otherOwner');
@@ -83,7 +91,7 @@ function unregister(record: VmRecord | null, { host, epoch }: Command<'unregiste
   return state.migration === null ? { ok: true, next: null } : refused('migrationPrepared');
 }
 
-function prepare(record: VmRecord, command: Command<'prepare'>): Ruling {
+function prepare(record: VmRecord, command: Command<'prepare'>): CommandResult {
   const { state } = record;
   const { epoch, migrationId, from, to } = command;
   if (isDecided(record, migrationId)) return refused('migrationDecided');
@@ -92,17 +100,17 @@ function prepare(record: VmRecord, command: Command<'prepare'>): Ruling {
   if (from === to) return refused('sameHost');
   const { migration } = state;
   if (migration === null) {
-    return ruled({ ...record, state: { ...state, migration: { migrationId, to } } });
+    return accepted({ ...record, state: { ...state, migration: { migrationId, to } } });
   }
   const isSame = migration.migrationId === migrationId && migration.to === to;
-  return isSame ? ruled(record) : refused('migrationPrepared');
+  return isSame ? accepted(record) : refused('migrationPrepared');
 }
 
-function commit(record: VmRecord, command: Command<'commit'>): Ruling {
+function commit(record: VmRecord, command: Command<'commit'>): CommandResult {
   const { state, aborted } = record;
   const { vm, epoch, migrationId, host } = command;
-  if (hasMovedBy(state, migrationId) && state.epoch === epoch + 1) {
-    return state.owner === host ? ruled(record) : refused('notDestination');
+  if (isOwnedThroughMigration(state, migrationId) && state.epoch === epoch + 1) {
+    return state.owner === host ? accepted(record) : refused('notDestination');
   }
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (aborted.includes(migrationId)) return refused('migrationDecided');
@@ -110,28 +118,28 @@ function commit(record: VmRecord, command: Command<'commit'>): Ruling {
   if (migration?.migrationId !== migrationId) return refused('otherMigration');
   if (migration.to !== host) return refused('notDestination');
   const by = { type: 'migrated', migrationId, from: state.owner } as const;
-  return ruled(owned({ vm, owner: host, epoch: epoch + 1, by, migration: null }));
+  return accepted(newRecord({ vm, owner: host, epoch: epoch + 1, by, migration: null }));
 }
 
-function abort(record: VmRecord, command: Command<'abort'>): Ruling {
+function abort(record: VmRecord, command: Command<'abort'>): CommandResult {
   const { state, aborted } = record;
   const { epoch, migrationId, host } = command;
-  if (hasMovedBy(state, migrationId)) return refused('migrationDecided');
+  if (isOwnedThroughMigration(state, migrationId)) return refused('migrationDecided');
   if (state.epoch !== epoch) return refused('otherEpoch');
-  if (aborted.includes(migrationId)) return ruled(record);
+  if (aborted.includes(migrationId)) return accepted(record);
   const { migration } = state;
   if (migration === null) {
     // The owner's abort reached the log before the `prepare` command that starts the migration.
     // Remember the abort, so that the late `prepare` is refused.
     if (state.owner !== host) return refused('otherMigration');
-    return ruled(withAborted(record, migrationId));
+    return accepted(withAborted(record, migrationId));
   }
   if (migration.migrationId !== migrationId) return refused('otherMigration');
   if (host !== state.owner && host !== migration.to) return refused('notDestination');
-  return ruled(withAborted({ ...record, state: { ...state, migration: null } }, migrationId));
+  return accepted(withAborted({ ...record, state: { ...state, migration: null } }, migrationId));
 }
 
-function claim({ state, ...record }: VmRecord, command: Command<'claim'>): Ruling {
+function claim({ state, ...record }: VmRecord, command: Command<'claim'>): CommandResult {
   const { vm, epoch, host, operator } = command;
   const { by, owner } = state;
   const isDone =
@@ -139,11 +147,11 @@ function claim({ state, ...record }: VmRecord, command: Command<'claim'>): Rulin
     state.epoch === epoch + 1 &&
     owner === host &&
     by.operator === operator;
-  if (isDone) return ruled({ state, ...record });
+  if (isDone) return accepted({ state, ...record });
   if (state.epoch !== epoch) return refused('otherEpoch');
   if (owner === host) return refused('sameHost');
   const claimed = { type: 'claimed', operator, from: owner } as const;
-  return ruled(owned({ vm, owner: host, epoch: epoch + 1, by: claimed, migration: null }));
+  return accepted(newRecord({ vm, owner: host, epoch: epoch + 1, by: claimed, migration: null }));
 }
 
 function withAborted({ state, aborted }: VmRecord, migrationId: string): VmRecord {
@@ -151,21 +159,21 @@ function withAborted({ state, aborted }: VmRecord, migrationId: string): VmRecor
 }
 
 function isDecided({ state, aborted }: VmRecord, migrationId: string): boolean {
-  return aborted.includes(migrationId) || hasMovedBy(state, migrationId);
+  return aborted.includes(migrationId) || isOwnedThroughMigration(state, migrationId);
 }
 
-function hasMovedBy({ by }: VmOwnership, migrationId: string): boolean {
+function isOwnedThroughMigration({ by }: VmOwnership, migrationId: string): boolean {
   return by.type === 'migrated' && by.migrationId === migrationId;
 }
 
-function owned(state: VmOwnership): VmRecord {
+function newRecord(state: VmOwnership): VmRecord {
   return { state, aborted: [] };
 }
 
-function ruled(next: VmRecord): Ruling {
+function accepted(next: VmRecord): CommandResult {
   return { ok: true, next };
 }
 
-function refused(code: OwnershipRefusal): Ruling {
+function refused(code: OwnershipRefusal): CommandResult {
   return { ok: false, code };
 }

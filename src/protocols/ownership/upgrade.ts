@@ -50,7 +50,7 @@ export function directoryIdOf(nonce: string): string | null {
  * The cluster id that an agent proposes: the random digits of the nonce that it logged when it
  * started, filled up to 128 bits.
  */
-export function identityFrom(nonce: string): string {
+export function clusterIdFromNonce(nonce: string): string {
   const rest = nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '');
   return rest.replace(FORMAT_5_MARK, '000').replace('.', '');
 }
@@ -105,11 +105,11 @@ export class Upgrade {
 
   /** Whether every host can apply a command about leases. */
   get allowsLeases(): boolean {
-    return this.#hasLeases || (this.#isLatest && this.lackingLeases().length === 0);
+    return this.#hasLeases || (this.#isLatest && this.hostsWithoutLeaseSupport().length === 0);
   }
 
   /** The hosts whose release may lack leases, including those that never started. */
-  lackingLeases(): readonly string[] {
+  hostsWithoutLeaseSupport(): readonly string[] {
     return this.#nonces().flatMap(([host, nonce]) => (supportsLeases(nonce ?? '') ? [] : host));
   }
 
@@ -121,7 +121,7 @@ export class Upgrade {
    * The hosts whose release may lack the next format. This includes hosts that never started, whose
    * release is unknown.
    */
-  waitsFor(): readonly string[] {
+  hostsBlockingUpgrade(): readonly string[] {
     if (this.#isLatest) return [];
     const supportsNext = (nonce: string): boolean =>
       this.#identity === null ? directoryIdOf(nonce) !== null : supportsFormat4(nonce);
@@ -130,13 +130,13 @@ export class Upgrade {
 
   /** Upgrades as far as every host allows. A cluster that has an id keeps it. */
   apply(identity: string): void {
-    if (!isIdentity(identity) || this.waitsFor().length > 0) return;
+    if (!isIdentity(identity) || this.hostsBlockingUpgrade().length > 0) return;
     this.#identity ??= identity;
-    this.#isLatest = this.waitsFor().length === 0;
+    this.#isLatest = this.hostsBlockingUpgrade().length === 0;
   }
 
   /** A forced recovery makes another cluster, whose log may lack commits of the old one. */
-  rename(identity: string): void {
+  replaceIdentity(identity: string): void {
     this.#identity = identity;
   }
 
@@ -144,7 +144,7 @@ export class Upgrade {
    * Whether an agent may start with this nonce. After the upgrade, it must support the format
    * and use the same data directory as at its last start.
    */
-  admits(nonce: string, lastNonce: string | null): boolean {
+  acceptsNonce(nonce: string, lastNonce: string | null): boolean {
     if (this.#identity === null) return true;
     if (this.#isLatest && !supportsFormat4(nonce)) return false;
     if (this.#hasLeases && !supportsLeases(nonce)) return false;

@@ -18,10 +18,11 @@ export function isEnding(value: unknown): value is Ending {
   return ENDINGS.includes(value as Ending);
 }
 
-export function supersedes(end: RunEnd, known: RunEnd | null): boolean {
-  if (known === null) return true;
+export function supersedes(end: RunEnd, recordedEnd: RunEnd | null): boolean {
+  if (recordedEnd === null) return true;
   return (
-    (end.epoch - known.epoch || ENDINGS.indexOf(end.ending) - ENDINGS.indexOf(known.ending)) > 0
+    (end.epoch - recordedEnd.epoch ||
+      ENDINGS.indexOf(end.ending) - ENDINGS.indexOf(recordedEnd.ending)) > 0
   );
 }
 
@@ -56,27 +57,28 @@ export class WantedStates {
     trustsHosts: boolean,
   ): OwnershipRefusal | null {
     const { vm, host } = command;
-    const known = this.#ends.get(vm) ?? null;
-    if (!trustsHosts && host !== history?.lastOwner && host !== known?.host) return 'otherOwner';
+    const recordedEnd = this.#ends.get(vm) ?? null;
+    if (!trustsHosts && host !== history?.lastOwner && host !== recordedEnd?.host)
+      return 'otherOwner';
     if (command.type === 'waits') {
       this.#obstacles.set(vm, command.obstacle);
       return null;
     }
     if (!isCurrent(command, history)) return 'otherEpoch';
-    if (!supersedes(command, known)) return null;
+    if (!supersedes(command, recordedEnd)) return null;
     const { epoch, ending, bootId } = command;
     this.#ends.set(vm, { host, epoch, ending, bootId });
     this.#obstacles.delete(vm);
     return null;
   }
 
-  ran(vm: string, ranEpoch: number): void {
+  recordRun(vm: string, ranEpoch: number): void {
     const end = this.#ends.get(vm);
     if (end === undefined || hasRunSince(end, ranEpoch)) this.forget(vm);
   }
 
   /** Whoever claims a VM decides whether it starts, but a failover yields to a stop that came first. */
-  claimed(vm: string, epoch: number, operator: string): void {
+  recordClaim(vm: string, epoch: number, operator: string): void {
     const end = this.#ends.get(vm);
     this.forget(vm);
     const isStopped = end?.ending === 'stopped' && end.epoch === epoch - 1;
@@ -112,7 +114,7 @@ export function readEnd(reader: ByteReader): RunEnd {
   return {
     host: reader.name(),
     epoch: reader.number(),
-    ending: ENDINGS[reader.byte()] ?? reader.damaged('stopped'),
+    ending: ENDINGS[reader.byte()] ?? reader.markDamaged('stopped'),
     bootId: reader.name() || null,
   };
 }

@@ -2,7 +2,7 @@
  * Encodes a batch: signed requests in execution order. Votes refer to the digest of these bytes.
  */
 import { dwcp } from '#wire';
-import { allOf, decodeStatement, signedFromWire } from './statement.ts';
+import { allOrNull, decodeStatement, signedFromWire } from './statement.ts';
 import type { Domain, MemberId, Request, Signed } from './types.ts';
 
 export interface BatchedRequest {
@@ -26,8 +26,8 @@ const readBatches = new WeakMap<
 
 /** Returns null if the batch is malformed or contains anything but requests. */
 export function decodeBatch(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
-  const known = readBatches.get(bytes);
-  if (known?.domain === domain) return known.requests;
+  const cachedBatch = readBatches.get(bytes);
+  if (cachedBatch?.domain === domain) return cachedBatch.requests;
   const requests = decode(domain, bytes);
   readBatches.set(bytes, { domain, requests });
   return requests;
@@ -35,14 +35,14 @@ export function decodeBatch(domain: Domain, bytes: Uint8Array): readonly Batched
 
 function decode(domain: Domain, bytes: Uint8Array): readonly BatchedRequest[] | null {
   try {
-    const signed = allOf((dwcp.PbftBatch.decode(bytes).requests ?? []).map(signedFromWire));
-    return allOf((signed ?? [null]).map((each) => each && requestIn(domain, each)));
+    const signed = allOrNull((dwcp.PbftBatch.decode(bytes).requests ?? []).map(signedFromWire));
+    return allOrNull((signed ?? [null]).map((each) => each && decodeRequest(domain, each)));
   } catch {
     return null;
   }
 }
 
-function requestIn(domain: Domain, signed: Signed): BatchedRequest | null {
+function decodeRequest(domain: Domain, signed: Signed): BatchedRequest | null {
   const statement = decodeStatement(domain, signed.statement);
   if (statement?.body.type !== 'request') return null;
   return { member: statement.member, request: statement.body, signed };

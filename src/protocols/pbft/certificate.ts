@@ -7,7 +7,7 @@ import { decodeStatement, voteStatement } from './statement.ts';
 import type { Body, Certificate, Domain, MemberId, Signed, ViewChange, VoteType } from './types.ts';
 
 /** The parameters of one PBFT group, against which messages and certificates are validated. */
-export interface Rules {
+export interface ValidationParameters {
   readonly domain: Domain;
   readonly members: number;
   readonly checkpointEvery: number;
@@ -23,7 +23,10 @@ export function hasQuorum({ signatures }: Certificate, members: number): boolean
   return signers.every((member, at) => member <= members && signers.indexOf(member) === at);
 }
 
-export function checkOf(member: MemberId, { statement, signature }: Signed): SignatureCheck {
+export function signatureCheckOf(
+  member: MemberId,
+  { statement, signature }: Signed,
+): SignatureCheck {
   return { member, statement, signature };
 }
 
@@ -32,14 +35,14 @@ export function checkOf(member: MemberId, { statement, signature }: Signed): Sig
  * PREPAREs. In other certificates, all votes have the same type.
  */
 export function certificateChecks(
-  { domain, members }: Rules,
+  { domain, members }: ValidationParameters,
   { vote, signatures }: Certificate,
   type: Exclude<VoteType, 'prePrepare'>,
 ): readonly SignatureCheck[] {
   const primary = type === 'prepare' ? primaryOf(vote.view, members) : null;
   return signatures.map(({ member, signature }) => {
-    const said = member === primary ? 'prePrepare' : type;
-    return { member, statement: voteStatement(domain, member, said, vote), signature };
+    const statementType = member === primary ? 'prePrepare' : type;
+    return { member, statement: voteStatement(domain, member, statementType, vote), signature };
   });
 }
 
@@ -50,14 +53,17 @@ export function isPrepared(certificate: Certificate, members: number): boolean {
   return certificate.vote.view > 0 && isProposed && hasQuorum(certificate, members);
 }
 
-export function isStable(certificate: Certificate, rules: Rules): boolean {
+export function isStable(certificate: Certificate, rules: ValidationParameters): boolean {
   const { view, sequence } = certificate.vote;
   const isCheckpoint = view === 0 && sequence % rules.checkpointEvery === 0;
   return isCheckpoint && hasQuorum(certificate, rules.members);
 }
 
 /** Checks everything but signatures. A correct replica's VIEW-CHANGE always passes. */
-function isSoundViewChange({ view, stable, prepared }: ViewChange, rules: Rules): boolean {
+function isValidViewChange(
+  { view, stable, prepared }: ViewChange,
+  rules: ValidationParameters,
+): boolean {
   if (stable !== null && !isStable(stable, rules)) return false;
   const low = stable?.vote.sequence ?? 0;
   let last = low;
@@ -80,10 +86,10 @@ export interface SignedViewChange {
  * Decodes the VIEW-CHANGEs of a NEW-VIEW. Null unless they are valid, for this view, and from a
  * quorum.
  */
-export function viewChangesIn(
+export function decodeViewChanges(
   view: number,
   signed: readonly Signed[],
-  rules: Rules,
+  rules: ValidationParameters,
 ): readonly SignedViewChange[] | null {
   const all: SignedViewChange[] = [];
   for (const each of signed) {
@@ -91,7 +97,7 @@ export function viewChangesIn(
     const viewChange = statement?.body;
     if (statement === null || viewChange?.type !== 'viewChange') return null;
     if (statement.member > rules.members) return null;
-    if (viewChange.view !== view || !isSoundViewChange(viewChange, rules)) return null;
+    if (viewChange.view !== view || !isValidViewChange(viewChange, rules)) return null;
     all.push({ member: statement.member, signed: each, viewChange });
   }
   const members = new Set(all.map(({ member }) => member));
@@ -99,16 +105,20 @@ export function viewChangesIn(
 }
 
 /** Whether a correct replica could have sent this statement. Does not verify signatures. */
-export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
+export function isValidStatement(
+  member: MemberId,
+  body: Body,
+  rules: ValidationParameters,
+): boolean {
   switch (body.type) {
     case 'request':
       return true;
     case 'viewChange':
-      return isSoundViewChange(body, rules);
+      return isValidViewChange(body, rules);
     case 'newView':
       return (
         member === primaryOf(body.view, rules.members) &&
-        viewChangesIn(body.view, body.viewChanges, rules) !== null
+        decodeViewChanges(body.view, body.viewChanges, rules) !== null
       );
     case 'checkpoint':
       return body.vote.sequence % rules.checkpointEvery === 0;
@@ -121,14 +131,20 @@ export function isSound(member: MemberId, body: Body, rules: Rules): boolean {
 }
 
 /** The signatures to verify inside a VIEW-CHANGE or NEW-VIEW, not including the message's own. */
-export function innerChecks(body: Body, rules: Rules): readonly SignatureCheck[] {
+export function nestedSignatureChecks(
+  body: Body,
+  rules: ValidationParameters,
+): readonly SignatureCheck[] {
   const checks: SignatureCheck[] = [];
   if (body.type === 'viewChange') {
     if (body.stable !== null) checks.push(...certificateChecks(rules, body.stable, 'checkpoint'));
     for (const each of body.prepared) checks.push(...certificateChecks(rules, each, 'prepare'));
   } else if (body.type === 'newView') {
-    for (const each of viewChangesIn(body.view, body.viewChanges, rules) ?? []) {
-      checks.push(checkOf(each.member, each.signed), ...innerChecks(each.viewChange, rules));
+    for (const each of decodeViewChanges(body.view, body.viewChanges, rules) ?? []) {
+      checks.push(
+        signatureCheckOf(each.member, each.signed),
+        ...nestedSignatureChecks(each.viewChange, rules),
+      );
     }
   }
   return checks;

@@ -25,11 +25,11 @@ export function executeCommitted(state: PbftState): void {
 /** Drops executed requests and answers our own. Called after execution or a state transfer. */
 export function settleRequests(state: PbftState): void {
   for (const [member, { request }] of state.pending) {
-    if (!state.machine.isServed(member, request)) continue;
+    if (!state.machine.isExecuted(member, request)) continue;
     state.pending.delete(member);
     state.stuck = null;
   }
-  for (const [requestId, answer] of state.own.answers(state.machine.servedOf(state.self))) {
+  for (const [requestId, answer] of state.own.answers(state.machine.lastExecutedOf(state.self))) {
     state.emit({ type: 'answered', requestId, answer });
   }
 }

@@ -7,50 +7,50 @@ import { assert } from '../../util/assert.ts';
 import { isNumber } from './statement.ts';
 import type { MemberId, PbftApplication, Request } from './types.ts';
 
-export interface Served {
+export interface ExecutedRequest {
   readonly number: number;
   readonly answers: readonly Uint8Array[];
 }
 
 export class PbftMachine {
   readonly #application: PbftApplication;
-  #served: Map<MemberId, Served> = new Map();
+  #lastExecuted: Map<MemberId, ExecutedRequest> = new Map();
 
   constructor(application: PbftApplication) {
     this.#application = application;
   }
 
-  servedOf(member: MemberId): Served | null {
-    return this.#served.get(member) ?? null;
+  lastExecutedOf(member: MemberId): ExecutedRequest | null {
+    return this.#lastExecuted.get(member) ?? null;
   }
 
-  isServed(member: MemberId, { number }: Pick<Request, 'number'>): boolean {
-    return number <= (this.#served.get(member)?.number ?? 0);
+  isExecuted(member: MemberId, { number }: Pick<Request, 'number'>): boolean {
+    return number <= (this.#lastExecuted.get(member)?.number ?? 0);
   }
 
   execute(member: MemberId, request: Request): void {
-    if (this.isServed(member, request)) return;
+    if (this.isExecuted(member, request)) return;
     // An empty operation is a read barrier: once it has executed, so has everything ordered before
     // it.
     const answers = request.operations.map((each) =>
       each.length === 0 ? each : this.#application.execute(each, member),
     );
-    this.#served.set(member, { number: request.number, answers });
+    this.#lastExecuted.set(member, { number: request.number, answers });
   }
 
   encode(): Uint8Array {
-    const served = [...this.#served]
+    const executed = [...this.#lastExecuted]
       .sort(([a], [b]) => a - b)
       .map(([member, { number, answers }]) => ({ member, number, answers: [...answers] }));
     const application = this.#application.encode();
-    return dwcp.PbftState.encode({ served, application }).finish();
+    return dwcp.PbftState.encode({ served: executed, application }).finish();
   }
 
   /** Replaces the whole state. `state` must come from `encode`. */
   restore(state: Uint8Array): void {
-    const { served, application } = dwcp.PbftState.decode(state);
-    this.#served = new Map(
-      (served ?? []).map(({ member, number, answers }) => {
+    const { served: executed, application } = dwcp.PbftState.decode(state);
+    this.#lastExecuted = new Map(
+      (executed ?? []).map(({ member, number, answers }) => {
         assert(isNumber(member) && isNumber(number), 'the digest of the state was checked');
         return [member, { number, answers: answers ?? [] }];
       }),

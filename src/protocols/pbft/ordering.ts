@@ -1,7 +1,7 @@
 /** PBFT's normal case: the pre-prepare, prepare and commit phases. */
 import { encodeBatch } from './batch.ts';
-import { shareStrangeVotes } from './evidence/strange-votes.ts';
-import { say } from './saying.ts';
+import { broadcastStatement } from './broadcast.ts';
+import { broadcastConflictingVotes } from './evidence/conflicting-votes.ts';
 import { keepNewest, type Slot, signaturesFor } from './slots.ts';
 import type { EarlyProposal, PbftState } from './state.ts';
 import type { Digest, MemberId, Signed, Vote } from './types.ts';
@@ -26,17 +26,17 @@ export function propose(state: PbftState): void {
  */
 export function proposeVote(state: PbftState, vote: Vote, batch: Uint8Array | null): void {
   accept(state, vote, null);
-  say(state, { type: 'prePrepare', vote }, { batch });
+  broadcastStatement(state, { type: 'prePrepare', vote }, { batch });
 }
 
 function takePending(state: PbftState): readonly Signed[] {
   const taken: Signed[] = [];
   let bytes = 0;
   for (const pending of state.pending.values()) {
-    if (pending.proposedIn === state.view) continue;
+    if (pending.proposedInView === state.view) continue;
     bytes += pending.signed.statement.length;
     if (taken.length > 0 && bytes > state.limits.batchBytes) break;
-    pending.proposedIn = state.view;
+    pending.proposedInView = state.view;
     taken.push(pending.signed);
   }
   return taken;
@@ -46,56 +46,59 @@ function takePending(state: PbftState): readonly Signed[] {
  * Handles a PRE-PREPARE from the primary. If this replica has not entered that view yet or lacks
  * the batch, the message is buffered and handled later.
  */
-export function takeProposal(state: PbftState, proposal: EarlyProposal): void {
+export function onPrePrepare(state: PbftState, proposal: EarlyProposal): void {
   const { view, sequence, digest } = proposal.vote;
   if (view < state.view || !state.isInWindow(sequence)) return;
-  const isHere = view === state.view && state.active && state.batches.has(digest);
-  if (!isHere) {
-    const known = state.early.get(sequence);
+  const isProcessable = view === state.view && state.active && state.batches.has(digest);
+  if (!isProcessable) {
+    const earlyMessage = state.earlyProposals.get(sequence);
     // Only one proposal is buffered per sequence number. Prefer the earliest view that is not over,
     // or a faulty replica could displace real proposals with ones for far-future views.
-    const isNearer = known === undefined || known.vote.view < state.view || view <= known.vote.view;
-    if (isNearer) state.early.set(sequence, proposal);
+    const isNearer =
+      earlyMessage === undefined ||
+      earlyMessage.vote.view < state.view ||
+      view <= earlyMessage.vote.view;
+    if (isNearer) state.earlyProposals.set(sequence, proposal);
     return;
   }
-  state.early.delete(sequence);
+  state.earlyProposals.delete(sequence);
   const { accepted } = state.slotAt(sequence);
-  // Accept only the first proposal per view. `evidence/witness.ts` detects a conflicting second
+  // Accept only the first proposal per view. `evidence/equivocation-detector.ts` detects a conflicting second
   // one.
   if (accepted?.vote.view === view) return;
   if (state.order !== null && !fitsOrder(state.order, proposal.vote)) return;
   accept(state, proposal.vote, proposal.signature);
   const { signature: proposalSignature } = proposal;
-  say(state, { type: 'prepare', vote: proposal.vote }, { proposalSignature });
+  broadcastStatement(state, { type: 'prepare', vote: proposal.vote }, { proposalSignature });
 }
 
-export function retryEarly(state: PbftState): void {
-  for (const proposal of [...state.early.values()]) takeProposal(state, proposal);
+export function retryBufferedProposals(state: PbftState): void {
+  for (const proposal of [...state.earlyProposals.values()]) onPrePrepare(state, proposal);
 }
 
 function accept(state: PbftState, vote: Vote, signature: Uint8Array | null): void {
   const slot = state.slotAt(vote.sequence);
   slot.accepted = { vote, signature };
-  shareStrangeVotes(state, slot);
+  broadcastConflictingVotes(state, slot);
   recordBatch(state, vote.digest);
   state.persist({ type: 'accepted', vote, signature });
 }
 
 function recordBatch(state: PbftState, digest: Digest): void {
   const bytes = state.batches.get(digest);
-  if (bytes === undefined || bytes.length === 0 || state.recorded.has(digest)) return;
-  state.recorded.add(digest);
+  if (bytes === undefined || bytes.length === 0 || state.persistedBatches.has(digest)) return;
+  state.persistedBatches.add(digest);
   state.persist({ type: 'batch', bytes });
 }
 
 /** Called when this replica's own PRE-PREPARE has been signed. */
-export function ownProposalSigned(state: PbftState, vote: Vote, signature: Uint8Array): void {
+export function onOwnProposalSigned(state: PbftState, vote: Vote, signature: Uint8Array): void {
   const slot = state.slotAt(vote.sequence);
   if (slot.accepted?.vote.view === vote.view) slot.accepted = { vote, signature };
-  prepare(state, slot);
+  commitIfPrepared(state, slot);
 }
 
-export function takePrepare(
+export function onPrepare(
   state: PbftState,
   member: MemberId,
   vote: Vote,
@@ -104,14 +107,14 @@ export function takePrepare(
   if (!state.isInWindow(vote.sequence)) return;
   const slot = state.slotAt(vote.sequence);
   keepNewest(slot.prepares, member, { vote, signature });
-  prepare(state, slot);
+  commitIfPrepared(state, slot);
 }
 
 /**
  * Sends COMMIT once the slot is prepared. The primary counts only through its PRE-PREPARE, so that
  * it cannot be counted twice.
  */
-export function prepare(state: PbftState, slot: Slot): void {
+export function commitIfPrepared(state: PbftState, slot: Slot): void {
   const { accepted, prepared } = slot;
   if (accepted === null || accepted.signature === null || !state.active) return;
   const { vote, signature } = accepted;
@@ -121,10 +124,10 @@ export function prepare(state: PbftState, slot: Slot): void {
   const signatures = [{ member: state.primary, signature }, ...backups.slice(0, state.quorum - 1)];
   slot.prepared = { vote, signatures };
   state.persist({ type: 'prepared', certificate: slot.prepared });
-  say(state, { type: 'commit', vote });
+  broadcastStatement(state, { type: 'commit', vote });
 }
 
-export function takeCommit(
+export function onCommit(
   state: PbftState,
   member: MemberId,
   vote: Vote,

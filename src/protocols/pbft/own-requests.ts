@@ -3,34 +3,34 @@
  * request is sent once this replica has executed the previous one.
  */
 import { assert } from '../../util/assert.ts';
-import type { Served } from './machine.ts';
-import type { Command, Request, Said } from './types.ts';
+import type { ExecutedRequest } from './machine.ts';
+import type { Command, Request, StatementMessage } from './types.ts';
 
-interface Outstanding {
+interface OutstandingRequest {
   readonly number: number;
   readonly commands: readonly Command[];
   /** The signed request, kept for retransmission. */
-  said: Said | null;
+  message: StatementMessage | null;
 }
 
 /**
  * How many request numbers each start of the agent gets, so that numbers keep rising across
  * restarts. No single run uses this many.
  */
-const PER_BOOT = 2 ** 28;
+const REQUEST_NUMBERS_PER_BOOT = 2 ** 28;
 
 export class OwnRequests {
   readonly #bytesMax: number;
   readonly #queue: Command[] = [];
   #number: number;
-  outstanding: Outstanding | null = null;
+  outstanding: OutstandingRequest | null = null;
 
   constructor(bootCount: number, bytesMax: number) {
     assert(
       Number.isSafeInteger(bootCount) && bootCount > 0 && bootCount < 2 ** 20,
       'the boot count is in range',
     );
-    this.#number = bootCount * PER_BOOT;
+    this.#number = bootCount * REQUEST_NUMBERS_PER_BOOT;
     this.#bytesMax = bytesMax;
   }
 
@@ -54,24 +54,28 @@ export class OwnRequests {
     const commands = this.#queue.splice(0, count);
     this.#number += 1;
     const number = this.#number;
-    this.outstanding = { number, commands, said: null };
+    this.outstanding = { number, commands, message: null };
     return { type: 'request', number, operations: commands.map(({ command }) => command) };
   }
 
   /** Pairs of request id and result, once the outstanding request has executed. */
-  answers(served: Served | null): readonly (readonly [number, Uint8Array])[] {
+  answers(executed: ExecutedRequest | null): readonly (readonly [number, Uint8Array])[] {
     const { outstanding } = this;
-    if (outstanding === null || served === null || served.number < outstanding.number) return [];
+    if (outstanding === null || executed === null || executed.number < outstanding.number)
+      return [];
     this.outstanding = null;
     const { commands, number } = outstanding;
-    if (served.number > number) {
+    if (executed.number > number) {
       // The cluster has executed a higher request number from this host than we ever sent, so a
       // copy of our data directory is running. Our request may have been skipped, so queue it
       // again.
-      this.#number = served.number;
+      this.#number = executed.number;
       this.#queue.unshift(...commands);
       return [];
     }
-    return commands.map(({ requestId }, at) => [requestId, served.answers[at] ?? new Uint8Array()]);
+    return commands.map(({ requestId }, at) => [
+      requestId,
+      executed.answers[at] ?? new Uint8Array(),
+    ]);
   }
 }

@@ -11,16 +11,16 @@
  * - recovery/: checkpoints, restarts and catching up
  */
 
+import { broadcastStatement, onPersisted, onSigned } from './broadcast.ts';
+import { dispatchStatement } from './dispatch.ts';
 import { executeCommitted } from './execution.ts';
 import { propose } from './ordering.ts';
 import { receive } from './receive.ts';
 import { sendViewStatus, sendViewStatusTo, workingView } from './recovery/catch-up.ts';
 import { restore } from './recovery/restore.ts';
-import { persisted, say, signed } from './saying.ts';
 import { PbftState } from './state.ts';
-import { take } from './take.ts';
 import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
-import { awaitOldest } from './views/primary-timeout.ts';
+import { timeOldestRequest } from './views/primary-timeout.ts';
 import { leaveView } from './views/view-change.ts';
 
 export function createPbft(options: PbftOptions): Pbft {
@@ -31,7 +31,7 @@ export function createPbft(options: PbftOptions): Pbft {
     status: () => ({
       view: state.view,
       active: state.active,
-      stable: state.low,
+      stable: state.lowWatermark,
       executed: state.executed,
       primary: state.primary,
       workingView: workingView(state),
@@ -48,12 +48,12 @@ function step(state: PbftState, input: Input, nowUs: number): readonly Effect[] 
   if (state.halted !== null) return [];
   state.begin(nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
-  perform(state, input);
-  if (!state.isRecollecting && state.halted === null) goOn(state);
+  handleInput(state, input);
+  if (!state.isRecollecting && state.halted === null) makeProgress(state);
   return state.finish();
 }
 
-function perform(
+function handleInput(
   state: PbftState,
   input: Exclude<Input, { readonly type: 'persistFailed' }>,
 ): void {
@@ -63,11 +63,11 @@ function perform(
     case 'message':
       return receive(state, input.from, input.message);
     case 'signed':
-      return signed(state, input.id, input.signature);
+      return onSigned(state, input.id, input.signature);
     case 'verified':
-      return state.gate.answered(input.id, input.valid);
+      return state.verifier.onResults(input.id, input.valid);
     case 'persisted':
-      return persisted(state, input.token);
+      return onPersisted(state, input.token);
     case 'timer':
       if (input.id === 'status') return sendViewStatus(state);
       state.emit({ type: 'suspected', member: state.primary, reason: 'slow or silent as primary' });
@@ -81,17 +81,17 @@ function perform(
 }
 
 /** Runs after every input, and does all work that has become possible. */
-function goOn(state: PbftState): void {
+function makeProgress(state: PbftState): void {
   for (
     let signed = state.ownStatements.shift();
     signed !== undefined;
     signed = state.ownStatements.shift()
   ) {
-    take(state, state.self, signed.body, signed.said);
+    dispatchStatement(state, state.self, signed.body, signed.message);
   }
   executeCommitted(state);
   const request = state.own.take();
-  if (request !== null) say(state, request);
+  if (request !== null) broadcastStatement(state, request);
   propose(state);
-  awaitOldest(state);
+  timeOldestRequest(state);
 }

@@ -1,7 +1,7 @@
 /** A vote together with its sender's signature. */
 import type { Certificate, Digest, MemberId, MemberSignature, Vote } from './types.ts';
 
-export interface GivenVote {
+export interface SignedVote {
   readonly vote: Vote;
   readonly signature: Uint8Array;
 }
@@ -19,8 +19,8 @@ export class Slot {
   /** The prepared certificate from the highest view. */
   prepared: Certificate | null = null;
   committed: Certificate | null = null;
-  readonly prepares: Map<MemberId, GivenVote> = new Map();
-  readonly commits: Map<MemberId, GivenVote> = new Map();
+  readonly prepares: Map<MemberId, SignedVote> = new Map();
+  readonly commits: Map<MemberId, SignedVote> = new Map();
 }
 
 export class Slots {
@@ -51,16 +51,17 @@ export class Slots {
 
 /** Keeps each member's vote of the newest view, because older votes no longer count. */
 export function keepNewest(
-  votes: Map<MemberId, GivenVote>,
+  votes: Map<MemberId, SignedVote>,
   member: MemberId,
-  given: GivenVote,
+  givenVote: SignedVote,
 ): void {
-  const known = votes.get(member);
-  if (known === undefined || known.vote.view < given.vote.view) votes.set(member, given);
+  const existingVote = votes.get(member);
+  if (existingVote === undefined || existingVote.vote.view < givenVote.vote.view)
+    votes.set(member, givenVote);
 }
 
 export function signaturesFor(
-  votes: ReadonlyMap<MemberId, GivenVote>,
+  votes: ReadonlyMap<MemberId, SignedVote>,
   view: number,
   digest: Digest,
 ): readonly MemberSignature[] {

@@ -4,17 +4,17 @@
 import { assert } from '../../util/assert.ts';
 import { quorumOf, weakQuorumOf } from '../consensus/quorum.ts';
 import { NULL_BATCH } from './batch.ts';
-import type { Rules, SignedViewChange } from './certificate.ts';
-import { Witness } from './evidence/witness.ts';
-import { Gate } from './gate.ts';
+import type { SignedViewChange, ValidationParameters } from './certificate.ts';
+import { EquivocationDetector } from './evidence/equivocation-detector.ts';
 import { checkedLimits, PBFT_TIMING } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
+import { PendingStatements } from './pending-statements.ts';
 import { primaryOf } from './primary.ts';
 import { LastStatements } from './recovery/last-statements.ts';
 import type { Transfer } from './recovery/transfer.ts';
-import { Sayings } from './sayings.ts';
-import { type GivenVote, type Slot, Slots } from './slots.ts';
+import { SignatureVerifier } from './signature-verifier.ts';
+import { type SignedVote, type Slot, Slots } from './slots.ts';
 import type {
   Body,
   Certificate,
@@ -27,8 +27,8 @@ import type {
   PbftRecord,
   PbftTiming,
   Request,
-  Said,
   Signed,
+  StatementMessage,
   TimerId,
   ViewStatus,
   Vote,
@@ -41,7 +41,7 @@ export interface PendingRequest {
   readonly signed: Signed;
   readonly sinceUs: number;
   /** The last view in which this replica, as primary, put the request in a batch. 0 if never. */
-  proposedIn: number;
+  proposedInView: number;
 }
 
 /** The state at a sequence number. The vote's digest is the hash of the chunk digests. */
@@ -55,7 +55,7 @@ export interface Checkpoint {
  * The latest checkpoint that a quorum has signed, which replaces all older records. The certificate
  * is null for the initial, empty state.
  */
-export interface Stable {
+export interface StableCheckpoint {
   readonly certificate: Certificate | null;
   readonly state: Uint8Array;
   readonly chunks: readonly Digest[];
@@ -71,11 +71,11 @@ export interface EarlyProposal {
 }
 
 /** Votes up to this far below the last stable checkpoint are still checked for equivocation. */
-const WITNESS_HORIZON = 256;
+const EQUIVOCATION_HORIZON = 256;
 
 export class PbftState {
   readonly self: MemberId;
-  readonly rules: Rules;
+  readonly rules: ValidationParameters;
   /** The number of voting replicas plus non-voting listeners. */
   readonly hosts: number;
   readonly quorum: number;
@@ -85,11 +85,11 @@ export class PbftState {
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly nullDigest: Digest;
   readonly machine: PbftMachine;
-  readonly witness: Witness;
-  readonly gate: Gate;
-  readonly sayings: Sayings;
+  readonly equivocationDetector: EquivocationDetector;
+  readonly verifier: SignatureVerifier;
+  readonly pendingStatements: PendingStatements;
   /** Our own broadcast statements, which this replica processes at the end of the step. */
-  readonly ownStatements: { readonly body: Body; readonly said: Said }[] = [];
+  readonly ownStatements: { readonly body: Body; readonly message: StatementMessage }[] = [];
   nowUs = 0;
   halted: string | null = null;
 
@@ -99,7 +99,7 @@ export class PbftState {
    * back. The replica signs nothing in the meantime.
    */
   isRecollecting: boolean;
-  readonly remindedBy: Set<MemberId> = new Set();
+  readonly rollbackCheckRepliers: Set<MemberId> = new Set();
   readonly lastStatements: LastStatements = new LastStatements();
 
   // the view
@@ -111,11 +111,11 @@ export class PbftState {
   order: NewViewOrder | null = null;
   /** Each member's latest VIEW-CHANGE. */
   readonly viewChanges: Map<MemberId, SignedViewChange> = new Map();
-  newViewSaidFor = 0;
+  lastNewViewSent = 0;
   /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
-  enteredBy: Signed | null = null;
+  unsentNewView: Signed | null = null;
   /** The view whose NEW-VIEW timer has been started. */
-  timedView = 0;
+  viewWithTimer = 0;
   /** The number of consecutive views in which nothing executed. */
   failedViews = 0;
   /** Why the cluster executes nothing, once every voter has failed as primary. Otherwise null. */
@@ -126,27 +126,27 @@ export class PbftState {
   nextSequence = 1;
   executed = 0;
   readonly slots: Slots = new Slots();
-  readonly early: Map<number, EarlyProposal> = new Map();
+  readonly earlyProposals: Map<number, EarlyProposal> = new Map();
   readonly batches: Map<Digest, Uint8Array> = new Map();
   /** The digests of the batches that have been written to disk. */
-  readonly recorded: Set<Digest> = new Set();
+  readonly persistedBatches: Set<Digest> = new Set();
 
   /**
    * The offences already proven, as `<replica id> <offence>`, so that each is reported only once.
    */
-  readonly convicted: Set<string> = new Set();
+  readonly reportedOffences: Set<string> = new Set();
 
   // requests
   /** At most one request per host, because a host waits for its results before sending the next. */
   readonly pending: Map<MemberId, PendingRequest> = new Map();
-  waitingFor: { readonly member: MemberId; readonly number: number } | null = null;
+  awaitedRequest: { readonly member: MemberId; readonly number: number } | null = null;
   readonly own: OwnRequests;
 
   // checkpoints
-  stable: Stable;
+  stable: StableCheckpoint;
   /** Our own checkpoints that are not stable yet. */
   readonly checkpoints: Map<number, Checkpoint> = new Map();
-  readonly checkpointVotes: Map<number, Map<MemberId, GivenVote>> = new Map();
+  readonly checkpointVotes: Map<number, Map<MemberId, SignedVote>> = new Map();
   /** The state transfer in progress. */
   transfer: Transfer | null = null;
 
@@ -176,10 +176,12 @@ export class PbftState {
     this.nullDigest = digest(NULL_BATCH);
     this.batches.set(this.nullDigest, NULL_BATCH);
     this.machine = new PbftMachine(options.application);
-    this.witness = new Witness(domain, members, WITNESS_HORIZON);
+    this.equivocationDetector = new EquivocationDetector(domain, members, EQUIVOCATION_HORIZON);
     const emit = (effect: Effect): void => this.emit(effect);
-    this.gate = new Gate(this.limits.uncheckedPerMember, emit);
-    this.sayings = new Sayings((id, statement) => emit({ type: 'sign', id, statement }));
+    this.verifier = new SignatureVerifier(this.limits.uncheckedPerMember, emit);
+    this.pendingStatements = new PendingStatements((id, statement) =>
+      emit({ type: 'sign', id, statement }),
+    );
     this.own = new OwnRequests(options.bootCount, this.limits.requestBytes);
     this.stable = { certificate: null, state: this.machine.encode(), chunks: [] };
   }
@@ -196,12 +198,12 @@ export class PbftState {
   get isPrimary(): boolean {
     return this.active && this.primary === this.self;
   }
-  get low(): number {
+  get lowWatermark(): number {
     return this.stable.certificate?.vote.sequence ?? 0;
   }
 
   isInWindow(sequence: number): boolean {
-    return sequence > this.low && sequence <= this.low + this.limits.window;
+    return sequence > this.lowWatermark && sequence <= this.lowWatermark + this.limits.window;
   }
 
   slotAt(sequence: number): Slot {
@@ -213,8 +215,11 @@ export class PbftState {
    * Without this limit, a faulty replica could fill memory with votes for arbitrary numbers.
    */
   isNear(sequence: number): boolean {
-    const { low, limits } = this;
-    return sequence >= low - WITNESS_HORIZON && sequence <= low + 4 * limits.window;
+    const { lowWatermark, limits } = this;
+    return (
+      sequence >= lowWatermark - EQUIVOCATION_HORIZON &&
+      sequence <= lowWatermark + 4 * limits.window
+    );
   }
 
   emit(effect: Effect): void {
@@ -254,7 +259,7 @@ export class PbftState {
    * The id of the last disk write so far, counting the one that this step will issue. A message
    * created now may be sent only once that write is durable.
    */
-  get tokenOfStep(): number {
+  get lastWriteToken(): number {
     return this.#token + (this.#records.length > 0 ? 1 : 0);
   }
 

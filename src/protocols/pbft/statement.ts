@@ -40,11 +40,11 @@ function encode({ group, epoch }: Domain, member: MemberId, body: Body): Uint8Ar
 }
 
 /** An encoding cache, because the same votes recur, especially in certificates. */
-const knownVotes = new WeakMap<Domain, Map<Digest, KnownVote[]>>();
-const KNOWN_DIGESTS_MAX = 512;
-const KNOWN_PER_DIGEST_MAX = 128;
+const encodedVoteCache = new WeakMap<Domain, Map<Digest, EncodedVote[]>>();
+const CACHED_DIGESTS_MAX = 512;
+const CACHED_PER_DIGEST_MAX = 128;
 
-interface KnownVote {
+interface EncodedVote {
   readonly member: MemberId;
   readonly type: VoteType;
   readonly view: number;
@@ -59,10 +59,10 @@ export function voteStatement(
   type: VoteType,
   vote: Vote,
 ): Uint8Array {
-  let known = knownVotes.get(domain);
-  if (known === undefined || known.size >= KNOWN_DIGESTS_MAX) {
+  let known = encodedVoteCache.get(domain);
+  if (known === undefined || known.size >= CACHED_DIGESTS_MAX) {
     known = new Map();
-    knownVotes.set(domain, known);
+    encodedVoteCache.set(domain, known);
   }
   const { view, sequence, digest } = vote;
   const votes = known.get(digest) ?? [];
@@ -71,7 +71,8 @@ export function voteStatement(
     if (each.member === member && isSamePlace && each.type === type) return each.statement;
   }
   const statement = encode(domain, member, { type, vote });
-  if (votes.push({ member, type, view, sequence, statement }) > KNOWN_PER_DIGEST_MAX) votes.shift();
+  if (votes.push({ member, type, view, sequence, statement }) > CACHED_PER_DIGEST_MAX)
+    votes.shift();
   known.set(digest, votes);
   return statement;
 }
@@ -108,7 +109,7 @@ function decode(domain: Domain, bytes: Uint8Array): Statement | null {
  * The PBFT group and the log number (`epoch`) that a signed message claims to belong to, or null if
  * the message is malformed.
  */
-export function domainIn(bytes: Uint8Array): Domain | null {
+export function decodeDomain(bytes: Uint8Array): Domain | null {
   try {
     const { group, epoch } = dwcp.PbftStatement.decode(bytes);
     return typeof group === 'string' && isNumber(epoch) ? { group, epoch } : null;
@@ -138,7 +139,7 @@ function bodyFromWire(wire: dwcp.PbftStatement): Body | null {
   if (request) return requestFromWire(request);
   if (viewChange) return viewChangeFromWire(viewChange);
   if (newView) {
-    const viewChanges = allOf((newView.viewChanges ?? []).map(signedFromWire));
+    const viewChanges = allOrNull((newView.viewChanges ?? []).map(signedFromWire));
     const { view } = newView;
     if (!isNumber(view) || viewChanges === null) return null;
     return { type: 'newView', view, viewChanges };
@@ -157,7 +158,7 @@ function requestFromWire({ number, operations }: dwcp.IPbftRequest): Request | n
 function viewChangeFromWire(wire: dwcp.IPbftViewChange): ViewChange | null {
   const { view } = wire;
   const stable = wire.stable ? certificateFromWire(wire.stable) : null;
-  const prepared = allOf((wire.prepared ?? []).map(certificateFromWire));
+  const prepared = allOrNull((wire.prepared ?? []).map(certificateFromWire));
   if (!isNumber(view) || prepared === null || (stable === null) !== !wire.stable) return null;
   return { type: 'viewChange', view, stable, prepared };
 }
@@ -170,7 +171,7 @@ export function certificateFromWire(
   wire: dwcp.IPbftCertificate | null | undefined,
 ): Certificate | null {
   const vote = voteFromWire(wire?.vote);
-  const signatures = allOf(
+  const signatures = allOrNull(
     (wire?.signatures ?? []).map(({ member, signature }) => {
       const isWhole = isNumber(member) && signature?.length === SIGNATURE_BYTES;
       return isWhole ? { member, signature } : null;
@@ -201,7 +202,7 @@ export function isNumber(value: unknown): value is number {
 }
 
 /** Returns the values, or null if any of them is null. */
-export function allOf<T>(values: readonly (T | null)[]): readonly T[] | null {
+export function allOrNull<T>(values: readonly (T | null)[]): readonly T[] | null {
   const all = values.filter((value) => value !== null);
   return all.length === values.length ? all : null;
 }

@@ -70,7 +70,7 @@ export interface Statement {
  * other types is verified by a certificate or a digest.
  */
 export type Message =
-  | Said
+  | StatementMessage
   | ({ readonly type: 'status' } & ViewStatus)
   | { readonly type: 'committed'; readonly certificate: Certificate; readonly batch: Uint8Array }
   | {
@@ -87,7 +87,7 @@ export type Message =
   | { readonly type: 'fetch'; readonly what: 'batch' | 'chunk'; readonly digest: Digest }
   | { readonly type: 'batch' | 'chunk'; readonly bytes: Uint8Array };
 
-export interface Said {
+export interface StatementMessage {
   readonly type: 'said';
   readonly signed: Signed;
   /** The batch of a PRE-PREPARE. Omitted if the replicas should already have it. */
@@ -181,7 +181,7 @@ export type Effect =
    * The replica halted because its disk was rolled back: the peer `witness` holds a message that
    * this replica signed and has no record of. `what` describes that message.
    */
-  | { readonly type: 'forgot'; readonly what: string; readonly witness: MemberId }
+  | { readonly type: 'forgot'; readonly what: string; readonly reporter: MemberId }
   | { readonly type: 'halted'; readonly reason: string };
 
 export interface Conviction {

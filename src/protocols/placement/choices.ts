@@ -2,9 +2,9 @@
  * Helpers for candidate migrations, each given as a VM index and a host index: their cost, and an
  * order that obeys the placement rules.
  */
-import type { Judge } from './judge.ts';
+import type { PlacementChecker } from './checker.ts';
 
-export interface Choice {
+export interface HostAssignment {
   readonly vm: number;
   readonly host: number;
 }
@@ -13,11 +13,11 @@ export interface Choice {
  * The cluster's total cost after the migration. Rounded, because floating-point sums drift and
  * equivalent hosts must compare equal.
  */
-export function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
-  const here = evaluator.hostOf(vm);
+export function costOf({ evaluator }: PlacementChecker, { vm, host }: HostAssignment): number {
+  const currentHost = evaluator.hostOf(vm);
   evaluator.move(vm, host);
   const { cost } = evaluator;
-  evaluator.move(vm, here);
+  evaluator.move(vm, currentHost);
   return Math.abs(Math.round(cost * 1000) / 1000);
 }
 
@@ -25,13 +25,16 @@ export function costOf({ evaluator }: Judge, { vm, host }: Choice): number {
  * Reorders the migrations as little as possible so that each obeys the placement rules after those
  * before it. Returns null if no such order was found. The placement in `judge` is left unchanged.
  */
-export function inLegalOrder(judge: Judge, choices: readonly Choice[]): readonly Choice[] | null {
-  const { evaluator } = judge;
+export function orderLegally(
+  checker: PlacementChecker,
+  choices: readonly HostAssignment[],
+): readonly HostAssignment[] | null {
+  const { evaluator } = checker;
   const targets = new Map(choices.map(({ vm, host }) => [vm, host]));
   const before = choices.map(({ vm }) => ({ vm, host: evaluator.hostOf(vm) }));
-  const ordered = new Set<Choice>();
-  const isNext = (choice: Choice): boolean =>
-    !ordered.has(choice) && judge.refusals(choice.vm, choice.host, targets).length === 0;
+  const ordered = new Set<HostAssignment>();
+  const isNext = (choice: HostAssignment): boolean =>
+    !ordered.has(choice) && checker.refusals(choice.vm, choice.host, targets).length === 0;
   for (let next = choices.find(isNext); next !== undefined; next = choices.find(isNext)) {
     evaluator.move(next.vm, next.host);
     ordered.add(next);

@@ -52,7 +52,7 @@ export interface LinkRate {
   readonly basis: MoveEstimate['basis'];
 }
 
-export type Way = Pick<GroupMove, 'vm' | 'from' | 'to'>;
+export type MigrationRoute = Pick<GroupMove, 'vm' | 'from' | 'to'>;
 
 export interface MigrationFacts extends GroupMove {
   /**
@@ -94,7 +94,7 @@ export interface Cluster {
   /** The hosts, sorted by name. */
   readonly hosts: readonly HostFacts[];
   /** Hosts that did not answer in time. Plans leave them out. */
-  readonly silent: readonly string[];
+  readonly unresponsiveHosts: readonly string[];
   /**
    * Hosts that the planning host has quarantined. VMs may migrate away from them, but not to them.
    */
@@ -146,12 +146,14 @@ export function hostOfVm({ hosts, ownerOf }: Cluster, vm: string): HostFacts | u
 }
 
 /** All migrations in progress, whether or not they belong to a plan. */
-export function openMoves({ hosts }: Cluster): readonly MigrationFacts[] {
-  return hosts.flatMap(({ moves }) => moves.filter(({ state }) => state === 'moving'));
+export function openMigrations({ hosts }: Cluster): readonly MigrationFacts[] {
+  return hosts.flatMap(({ moves: migrations }) =>
+    migrations.filter(({ state }) => state === 'moving'),
+  );
 }
 
 /** The memory that the destination has reserved for a held migration; 0 for any other. */
-export function heldBytes(cluster: Cluster, { vm, to }: Pick<Way, 'vm' | 'to'>): number {
+export function heldBytes(cluster: Cluster, { vm, to }: Pick<MigrationRoute, 'vm' | 'to'>): number {
   const copies = hostOf(cluster, to)?.heldCopies ?? {};
   return Object.hasOwn(copies, vm) ? (copies[vm] ?? 0) : 0;
 }

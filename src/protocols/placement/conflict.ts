@@ -14,7 +14,7 @@ const TRIES_MAX = 20_000;
  * Returns the rules' names, sorted. If the search runs out of tries, returns the smallest set
  * found.
  */
-export function conflict(refusals: readonly HostRefusal[]): readonly string[] {
+export function smallestConflictingRuleSet(refusals: readonly HostRefusal[]): readonly string[] {
   const byHost = new Map<string, readonly string[]>();
   for (const { host, rule, name = rule } of refusals) {
     byHost.set(host, [...(byHost.get(host) ?? []), name].sort());

@@ -4,20 +4,20 @@
  * implementation.
  */
 import { assert } from '../../util/assert.ts';
+import { AffinityCounts } from './affinity-counts.ts';
 import { HostLoads } from './host-loads.ts';
-import { MoveTally } from './move-tally.ts';
-import type { Problem, ProblemVm, Tie } from './problem.ts';
-import { TieCounts } from './tie-counts.ts';
+import { MigrationTally } from './migration-tally.ts';
+import type { AffinityConstraint, Problem, ProblemVm } from './problem.ts';
 
 /** A constraint that a VM would break, with the index of the resource or tie (affinity rule). */
-export type Breach =
+export type Violation =
   | { readonly type: 'allowed' }
   | { readonly type: 'room'; readonly resource: number }
-  | { readonly type: Tie['type']; readonly tie: number };
+  | { readonly type: AffinityConstraint['type']; readonly affinity: number };
 
-interface Part {
-  readonly counts: TieCounts;
-  readonly tie: number;
+interface AffinityMembership {
+  readonly counts: AffinityCounts;
+  readonly affinity: number;
   readonly isOther: boolean;
 }
 
@@ -25,33 +25,33 @@ export class Evaluator {
   readonly problem: Problem;
   readonly loads: HostLoads;
   readonly #hosts: Int32Array;
-  readonly #moves: MoveTally;
+  readonly #migrationTally: MigrationTally;
   /** For each VM, the ties (affinity rules) that involve it. */
-  readonly #parts: readonly (readonly Part[])[];
-  #brokenTies = 0;
-  #misplaced = 0;
+  readonly #parts: readonly (readonly AffinityMembership[])[];
+  #affinityViolationCount = 0;
+  #misplacedCount = 0;
 
   constructor(problem: Problem) {
-    const { vms, ties } = problem;
+    const { vms, affinities } = problem;
     this.problem = problem;
     this.loads = new HostLoads(problem);
-    this.#moves = new MoveTally(problem);
+    this.#migrationTally = new MigrationTally(problem);
     this.#hosts = Int32Array.from(vms, ({ host }) => host);
-    const parts: Part[][] = vms.map(() => []);
-    for (const [index, tie] of ties.entries()) {
-      const counts = new TieCounts(tie);
-      for (const vm of tie.members) {
-        parts[vm]?.push({ counts, tie: index, isOther: false });
+    const parts: AffinityMembership[][] = vms.map(() => []);
+    for (const [index, affinity] of affinities.entries()) {
+      const counts = new AffinityCounts(affinity);
+      for (const vm of affinity.members) {
+        parts[vm]?.push({ counts, affinity: index, isOther: false });
         counts.count(this.hostOf(vm), 1);
       }
-      for (const vm of tie.type === 'near' ? tie.others : []) {
-        parts[vm]?.push({ counts, tie: index, isOther: true });
+      for (const vm of affinity.type === 'near' ? affinity.others : []) {
+        parts[vm]?.push({ counts, affinity: index, isOther: true });
         counts.countOther(this.hostOf(vm), 1);
       }
-      this.#brokenTies += counts.broken;
+      this.#affinityViolationCount += counts.violationCount;
     }
     this.#parts = parts;
-    for (const vm of vms.keys()) this.#misplaced += this.#isMisplaced(vm);
+    for (const vm of vms.keys()) this.#misplacedCount += this.#isMisplaced(vm);
   }
 
   hostOf(vm: number): number {
@@ -59,28 +59,28 @@ export class Evaluator {
   }
 
   /** The number of rule violations; 0 means that the placement is legal. */
-  get broken(): number {
-    return this.#brokenTies + this.loads.overfull + this.#misplaced;
+  get violationCount(): number {
+    return this.#affinityViolationCount + this.loads.overcommittedCount + this.#misplacedCount;
   }
 
   get cost(): number {
-    return this.loads.cost + this.#moves.cost;
+    return this.loads.cost + this.#migrationTally.cost;
   }
 
   /** Moves the VM even if that breaks rules. */
   move(vm: number, host: number): void {
     const from = this.hostOf(vm);
     if (from === host) return;
-    this.#misplaced -= this.#isMisplaced(vm);
+    this.#misplacedCount -= this.#isMisplaced(vm);
     this.#hosts[vm] = host;
-    this.#misplaced += this.#isMisplaced(vm);
-    this.#moves.moved(vm, from, host);
+    this.#misplacedCount += this.#isMisplaced(vm);
+    this.#migrationTally.recordMigration(vm, from, host);
     this.loads.change(vm, from, -1);
     this.loads.change(vm, host, 1);
     for (const { counts, isOther } of this.#partsOf(vm)) {
-      const { zones } = counts.tie;
+      const { zones } = counts.affinity;
       if (zones[from] === zones[host]) continue;
-      this.#brokenTies -= counts.broken;
+      this.#affinityViolationCount -= counts.violationCount;
       if (isOther) {
         counts.countOther(from, -1);
         counts.countOther(host, 1);
@@ -88,7 +88,7 @@ export class Evaluator {
         counts.count(from, -1);
         counts.count(host, 1);
       }
-      this.#brokenTies += counts.broken;
+      this.#affinityViolationCount += counts.violationCount;
     }
   }
 
@@ -98,39 +98,39 @@ export class Evaluator {
   }
 
   /** The constraints that `vm` would break on `host`. Empty when the move is allowed. */
-  breaches(vm: number, host: number): readonly Breach[] {
+  violationsOn(vm: number, host: number): readonly Violation[] {
     const from = this.hostOf(vm);
-    const found: Breach[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
+    const breaches: Violation[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
     const parts = this.#partsOf(vm);
-    const before = parts.map(({ counts }) => counts.broken);
+    const before = parts.map(({ counts }) => counts.violationCount);
     this.move(vm, host);
     for (const resource of this.problem.resources.keys()) {
-      if (this.loads.room(host, resource) < 0) found.push({ type: 'room', resource });
+      if (this.loads.freeCapacity(host, resource) < 0) breaches.push({ type: 'room', resource });
     }
-    for (const [at, { counts, tie, isOther }] of parts.entries()) {
-      const { type } = counts.tie;
+    for (const [at, { counts, affinity, isOther }] of parts.entries()) {
+      const { type } = counts.affinity;
       // A move must reduce the violations of a `together` rule, and must not add to those of a
       // `spread` rule.
       const tolerated = (before[at] as number) - (type === 'together' ? 1 : 0);
       const isBroken =
         type === 'together' || type === 'spread'
-          ? counts.broken > Math.max(0, tolerated)
-          : counts.brokenAt(isOther ? from : host) > 0;
-      if (isBroken && from !== host) found.push({ type, tie });
+          ? counts.violationCount > Math.max(0, tolerated)
+          : counts.violationsAt(isOther ? from : host) > 0;
+      if (isBroken && from !== host) breaches.push({ type, affinity });
     }
     this.move(vm, from);
-    return found;
+    return breaches;
   }
 
   /** The ties (affinity rules) that `vm` violates on its current host. */
-  brokenTies(vm: number): readonly Breach[] {
+  affinityViolations(vm: number): readonly Violation[] {
     return this.#partsOf(vm)
-      .filter(({ counts, isOther }) => !isOther && counts.blames(this.hostOf(vm)))
-      .map(({ counts, tie }) => ({ type: counts.tie.type, tie }));
+      .filter(({ counts, isOther }) => !isOther && counts.contributesToViolation(this.hostOf(vm)))
+      .map(({ counts, affinity }) => ({ type: counts.affinity.type, affinity }));
   }
 
-  #partsOf(vm: number): readonly Part[] {
-    return this.#parts[vm] as readonly Part[];
+  #partsOf(vm: number): readonly AffinityMembership[] {
+    return this.#parts[vm] as readonly AffinityMembership[];
   }
 
   #vm(vm: number): ProblemVm {

@@ -10,11 +10,11 @@ export class HostLoads {
    * counts VMs that are migrating away, whose memory stays occupied until the migrations end.
    */
   readonly #load: Float64Array;
-  readonly #held: Float64Array;
+  readonly #reservedLoad: Float64Array;
   readonly #costs: Float64Array;
   #cost = 0;
   /** The number of (host, resource) pairs that are overcommitted. */
-  #overfull = 0;
+  #overcommittedCount = 0;
 
   constructor(problem: Problem) {
     const { hosts, resources, vms } = problem;
@@ -23,15 +23,16 @@ export class HostLoads {
     this.#load = new Float64Array(hosts.length * resources.length);
     for (const { host, needs } of vms) {
       for (const [resource, need] of needs.entries()) {
-        const at = this.#at(host, resource);
+        const at = this.#indexOf(host, resource);
         this.#load[at] = (this.#load[at] as number) + need;
       }
     }
-    this.#held = this.#load.slice();
+    this.#reservedLoad = this.#load.slice();
     this.#costs = Float64Array.from(hosts, (_, host) => this.#costOf(host));
     for (const host of hosts.keys()) {
       this.#cost += this.#costs[host] as number;
-      for (const resource of resources.keys()) this.#overfull += this.#isOver(host, resource);
+      for (const resource of resources.keys())
+        this.#overcommittedCount += this.#isOvercommitted(host, resource);
     }
   }
 
@@ -39,18 +40,18 @@ export class HostLoads {
     return this.#cost;
   }
 
-  get overfull(): number {
-    return this.#overfull;
+  get overcommittedCount(): number {
+    return this.#overcommittedCount;
   }
 
   load(host: number, resource: number): number {
-    return this.#load[this.#at(host, resource)] as number;
+    return this.#load[this.#indexOf(host, resource)] as number;
   }
 
   /** The capacity that is free for an arriving VM. */
-  room(host: number, resource: number): number {
+  freeCapacity(host: number, resource: number): number {
     const capacity = this.#host(host).capacity[resource] as number;
-    return capacity - (this.#held[this.#at(host, resource)] as number);
+    return capacity - (this.#reservedLoad[this.#indexOf(host, resource)] as number);
   }
 
   /**
@@ -61,7 +62,7 @@ export class HostLoads {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
       const isHeld = first === host && this.#isTransient(resource);
-      if (!isHeld && (needs[resource] as number) > this.room(host, resource)) return false;
+      if (!isHeld && (needs[resource] as number) > this.freeCapacity(host, resource)) return false;
     }
     return true;
   }
@@ -70,21 +71,21 @@ export class HostLoads {
   change(vm: number, host: number, by: 1 | -1): void {
     const { host: first, needs } = this.#vm(vm);
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
-      const at = this.#at(host, resource);
+      const at = this.#indexOf(host, resource);
       const amount = by * (needs[resource] as number);
       this.#load[at] = (this.#load[at] as number) + amount;
       // Some resources (memory) stay reserved on the VM's original host until all migrations end.
       if (first === host && this.#isTransient(resource)) continue;
-      this.#overfull -= this.#isOver(host, resource);
-      this.#held[at] = (this.#held[at] as number) + amount;
-      this.#overfull += this.#isOver(host, resource);
+      this.#overcommittedCount -= this.#isOvercommitted(host, resource);
+      this.#reservedLoad[at] = (this.#reservedLoad[at] as number) + amount;
+      this.#overcommittedCount += this.#isOvercommitted(host, resource);
     }
     const cost = this.#costOf(host);
     this.#cost += cost - (this.#costs[host] as number);
     this.#costs[host] = cost;
   }
 
-  #at(host: number, resource: number): number {
+  #indexOf(host: number, resource: number): number {
     return host * this.#resourceCount + resource;
   }
 
@@ -92,14 +93,14 @@ export class HostLoads {
     return this.#problem.resources[resource]?.isTransient === true;
   }
 
-  #isOver(host: number, resource: number): 0 | 1 {
-    return this.room(host, resource) < 0 ? 1 : 0;
+  #isOvercommitted(host: number, resource: number): 0 | 1 {
+    return this.freeCapacity(host, resource) < 0 ? 1 : 0;
   }
 
   #costOf(host: number): number {
     const { resources, balances } = this.#problem;
     const { capacity, safety } = this.#host(host);
-    const first = this.#at(host, 0);
+    const first = this.#indexOf(host, 0);
     let cost = 0;
     for (let resource = 0; resource < this.#resourceCount; resource += 1) {
       const above = (this.#load[first + resource] as number) - (safety[resource] as number);
@@ -107,8 +108,8 @@ export class HostLoads {
     }
     for (const { against, of, target, weight } of balances) {
       const free = (capacity[against] as number) - (this.#load[first + against] as number);
-      const left = (capacity[of] as number) - (this.#load[first + of] as number);
-      cost += Math.max(0, target * free - left) * weight;
+      const freeCapacity = (capacity[of] as number) - (this.#load[first + of] as number);
+      cost += Math.max(0, target * free - freeCapacity) * weight;
     }
     return cost;
   }

@@ -20,7 +20,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
     ...machineReasons(vm, host),
     ...cpuReasons(vm, host),
     ...labelReasons(rules, host),
-    ...nearReasons(rules, host),
+    ...latencyReasons(rules, host),
   ];
   return reasons.map((reason) => ({ host: host.name, ...reason }));
 }
@@ -31,28 +31,28 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
  */
 function machineReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
   return Object.entries(vm.machine).flatMap(([what, needed]) => {
-    const there = host.machine[what];
-    if (there === undefined || there.includes(needed)) return [];
+    const hostValue = host.machine[what];
+    if (hostValue === undefined || hostValue.includes(needed)) return [];
     // Ignore a different CPU model if the host reports its CPU features, which are compared
     // instead. A newer CPU is fine, because QEMU can hide its extra features.
-    if (what === 'processor' && offeredTo(vm, host) !== undefined) return [];
+    if (what === 'processor' && offeredCpuFeatures(vm, host) !== undefined) return [];
     return [{ rule: 'machine', reason: `that host lacks the ${what} ${needed}` }];
   });
 }
 
 function cpuReasons(vm: VmFacts, host: HostFacts): readonly Reason[] {
-  const offered = offeredTo(vm, host);
+  const offered = offeredCpuFeatures(vm, host);
   if (vm.cpu === undefined || offered === undefined) return [];
-  const there = new Set(offered);
-  const missing = vm.cpu.features.filter((feature) => !there.has(feature));
+  const hostValue = new Set(offered);
+  const missing = vm.cpu.features.filter((feature) => !hostValue.has(feature));
   if (missing.length === 0) return [];
   const [accelerator] = vm.cpu.kind.split(' ');
   const lacks =
-    there.size === 0 ? `accelerator ${accelerator}` : `CPU features ${missing.join(', ')}`;
+    hostValue.size === 0 ? `accelerator ${accelerator}` : `CPU features ${missing.join(', ')}`;
   return [{ rule: 'machine', reason: `that host lacks the ${lacks}` }];
 }
 
-function offeredTo({ cpu }: VmFacts, host: HostFacts): readonly string[] | undefined {
+function offeredCpuFeatures({ cpu }: VmFacts, host: HostFacts): readonly string[] | undefined {
   const { cpuFeatures = {} } = host;
   return cpu !== undefined && Object.hasOwn(cpuFeatures, cpu.kind)
     ? cpuFeatures[cpu.kind]
@@ -61,25 +61,32 @@ function offeredTo({ cpu }: VmFacts, host: HostFacts): readonly string[] | undef
 
 function labelReasons({ requires }: VmRules, { labels }: HostFacts): readonly Reason[] {
   return Object.entries(requires).flatMap(([label, values]) => {
-    const there = labels[label];
-    if (there !== undefined && values.includes(there)) return [];
-    const has = there === undefined ? 'that host has no such label' : `that host has ${there}`;
+    const hostValue = labels[label];
+    if (hostValue !== undefined && values.includes(hostValue)) return [];
+    const labelText =
+      hostValue === undefined ? 'that host has no such label' : `that host has ${hostValue}`;
     const name = `require ${label}=${values.join()}`;
     return [
-      { rule: 'label', name, reason: `the VM needs ${label} ${values.join(' or ')}, and ${has}` },
+      {
+        rule: 'label',
+        name,
+        reason: `the VM needs ${label} ${values.join(' or ')}, and ${labelText}`,
+      },
     ];
   });
 }
 
-function nearReasons({ near }: VmRules, host: HostFacts): readonly Reason[] {
+function latencyReasons({ near }: VmRules, host: HostFacts): readonly Reason[] {
   return Object.entries(near).flatMap(([peer, most]) => {
-    const there = peer === host.name ? 0 : host.roundTripsMs[peer];
-    if (there !== undefined && there <= most) return [];
-    const is =
-      there === undefined
+    const hostValue = peer === host.name ? 0 : host.roundTripsMs[peer];
+    if (hostValue !== undefined && hostValue <= most) return [];
+    const latencyText =
+      hostValue === undefined
         ? 'the round-trip time is unknown'
-        : `the round-trip time is ${there.toFixed(1)} ms`;
+        : `the round-trip time is ${hostValue.toFixed(1)} ms`;
     const name = `near ${peer}=${most}ms`;
-    return [{ rule: 'near', name, reason: `the VM needs ${peer} within ${most} ms, and ${is}` }];
+    return [
+      { rule: 'near', name, reason: `the VM needs ${peer} within ${most} ms, and ${latencyText}` },
+    ];
   });
 }

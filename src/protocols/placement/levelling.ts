@@ -2,9 +2,10 @@
  * Load balancing: picks migrations away from the fullest hosts, largest gain first. A migration
  * must gain more than it costs to copy the memory, so a balanced cluster is left alone.
  */
-import type { Choice } from './choices.ts';
+
+import type { PlacementChecker } from './checker.ts';
+import type { HostAssignment } from './choices.ts';
 import type { Cluster } from './cluster.ts';
-import type { Judge } from './judge.ts';
 
 /** A host is too full if its memory use exceeds the cluster's mean share by this much. */
 const TOLERANCE = 0.05;
@@ -12,12 +13,12 @@ const TOLERANCE = 0.05;
  * The limit on migrations in one rebalancing plan, to keep it short enough to review. Rebalancing
  * again continues from there.
  */
-const MOVES_MAX = 100;
+const MIGRATIONS_MAX = 100;
 /** The number of hosts tried for each VM, the emptiest first. */
 const TARGETS_MAX = 16;
 
 /** The share of its memory that a host may use before it counts as too full. */
-export function evenShare({ hosts }: Cluster): number {
+export function balancedMemoryFraction({ hosts }: Cluster): number {
   const total = hosts.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const taken = hosts.reduce(
     (sum, { vms }) => sum + vms.reduce((all, vm) => all + vm.memoryBytes, 0),
@@ -30,50 +31,61 @@ export function evenShare({ hosts }: Cluster): number {
  * Chooses migrations that balance memory use. As a side effect, the placement in `judge.evaluator`
  * is updated as if they had happened.
  */
-export function level(judge: Judge, cluster: Cluster): readonly Choice[] {
-  const { evaluator } = judge;
-  const there: Set<number>[] = cluster.hosts.map(() => new Set());
-  for (const vm of evaluator.problem.vms.keys()) there[evaluator.hostOf(vm)]?.add(vm);
+export function balanceMemory(
+  checker: PlacementChecker,
+  cluster: Cluster,
+): readonly HostAssignment[] {
+  const { evaluator } = checker;
+  const vmsByHost: Set<number>[] = cluster.hosts.map(() => new Set());
+  for (const vm of evaluator.problem.vms.keys()) vmsByHost[evaluator.hostOf(vm)]?.add(vm);
   const share = (host: number): number =>
     evaluator.loads.load(host, 0) / Math.max(1, cluster.hosts[host]?.memoryBytes ?? 1);
   const settled = new Set<number>();
-  const moves: Choice[] = [];
-  while (moves.length < MOVES_MAX && settled.size < cluster.hosts.length) {
+  const migrations: HostAssignment[] = [];
+  while (migrations.length < MIGRATIONS_MAX && settled.size < cluster.hosts.length) {
     const byShare = [...cluster.hosts.keys()].sort((a, b) => share(b) - share(a));
     const fullest = byShare.find((host) => !settled.has(host));
     if (fullest === undefined) break;
-    const best = bestMove(judge, [...(there[fullest] ?? [])], byShare.slice(-TARGETS_MAX));
+    const best = bestMigration(
+      checker,
+      [...(vmsByHost[fullest] ?? [])],
+      byShare.slice(-TARGETS_MAX),
+    );
     if (best === null) {
       settled.add(fullest);
       continue;
     }
-    there[fullest]?.delete(best.vm);
-    there[best.host]?.add(best.vm);
+    vmsByHost[fullest]?.delete(best.vm);
+    vmsByHost[best.host]?.add(best.vm);
     evaluator.move(best.vm, best.host);
-    moves.push(best);
+    migrations.push(best);
   }
-  return moves;
+  return migrations;
 }
 
 /**
  * The legal migration of one of `vms` to one of `targets` that lowers the cost most; null if none
  * lowers it. VMs that the plan already moves are skipped.
  */
-function bestMove(judge: Judge, vms: readonly number[], targets: readonly number[]): Choice | null {
-  const { evaluator } = judge;
+function bestMigration(
+  checker: PlacementChecker,
+  vms: readonly number[],
+  targets: readonly number[],
+): HostAssignment | null {
+  const { evaluator } = checker;
   const { cost } = evaluator;
-  const gains: (Choice & { readonly after: number })[] = [];
+  const gains: (HostAssignment & { readonly after: number })[] = [];
   for (const vm of vms) {
-    const here = evaluator.hostOf(vm);
-    if (evaluator.problem.vms[vm]?.host !== here) continue;
+    const currentHost = evaluator.hostOf(vm);
+    if (evaluator.problem.vms[vm]?.host !== currentHost) continue;
     for (const host of targets) {
-      if (host === here || !evaluator.mayFit(vm, host)) continue;
+      if (host === currentHost || !evaluator.mayFit(vm, host)) continue;
       evaluator.move(vm, host);
       const after = evaluator.cost;
-      evaluator.move(vm, here);
+      evaluator.move(vm, currentHost);
       if (after < cost) gains.push({ vm, host, after });
     }
   }
   gains.sort((a, b) => a.after - b.after);
-  return gains.find(({ vm, host }) => judge.refusals(vm, host).length === 0) ?? null;
+  return gains.find(({ vm, host }) => checker.refusals(vm, host).length === 0) ?? null;
 }

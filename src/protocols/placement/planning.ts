@@ -6,13 +6,13 @@ import type {
   PlannedMove,
   StayingVm,
 } from '../../ports/placement.ts';
-import { type Choice, costOf, inLegalOrder } from './choices.ts';
-import type { Cluster, Way } from './cluster.ts';
-import { conflict } from './conflict.ts';
-import { Judge } from './judge.ts';
-import { evenShare, level } from './levelling.ts';
-import { repacked } from './repacking.ts';
-import { aloneBytesPerSec, Demands } from './schedule/demands.ts';
+import { PlacementChecker } from './checker.ts';
+import { costOf, type HostAssignment, orderLegally } from './choices.ts';
+import type { Cluster, MigrationRoute } from './cluster.ts';
+import { smallestConflictingRuleSet } from './conflict.ts';
+import { balancedMemoryFraction, balanceMemory } from './levelling.ts';
+import { searchRepacking } from './repacking.ts';
+import { Demands, uncontendedBytesPerSec } from './schedule/demands.ts';
 import { timetable } from './schedule/timetable.ts';
 
 export interface PlannedSteps extends Pick<Plan, 'isOptimal'> {
@@ -25,7 +25,7 @@ export type Step = Omit<PlannedMove, 'state' | 'problem'> & { readonly problem?:
 /** The rate used to rank links when a host has measured none. Time estimates never use it. */
 const NOMINAL_BYTES_PER_SEC = 125e6;
 /** The duration given to a migration whose pre-copy would not converge, so that it ranks last. */
-const ENDLESS_MS = 1e9;
+const NON_CONVERGING_DURATION_MS = 1e9;
 
 /**
  * Plans the migrations that achieve the goal. Returns null if the goal names a VM or host that none
@@ -33,11 +33,11 @@ const ENDLESS_MS = 1e9;
  */
 export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
   const { type, subject } = goal;
-  const judge = judgeFor(goal, cluster);
-  const planner = new Planner(judge, cluster, goal);
+  const checker = checkerFor(goal, cluster);
+  const planner = new Planner(checker, cluster, goal);
   if (type === 'rebalance') planner.rebalance();
   else {
-    const index = type === 'place' ? judge.vm(subject) : judge.host(subject);
+    const index = type === 'place' ? checker.vm(subject) : checker.host(subject);
     if (index === undefined) return null;
     if (type === 'restore') planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
     else planner[type](index);
@@ -49,31 +49,36 @@ export function plan(goal: PlanGoal, cluster: Cluster): PlannedSteps | null {
  * Builds a plan from the given migrations, which must obey the placement rules when run in the
  * given order.
  */
-export function planOf(goal: PlanGoal, cluster: Cluster, choices: readonly Choice[]): PlannedSteps {
-  const planner = new Planner(judgeFor(goal, cluster), cluster, goal);
-  planner.follow(choices);
+export function planOf(
+  goal: PlanGoal,
+  cluster: Cluster,
+  choices: readonly HostAssignment[],
+): PlannedSteps {
+  const planner = new Planner(checkerFor(goal, cluster), cluster, goal);
+  planner.adoptAssignments(choices);
   return planner.finish();
 }
 
-export function judgeFor(goal: PlanGoal, cluster: Cluster): Judge {
-  const even = goal.type === 'rebalance' ? { safeShare: evenShare(cluster) } : {};
-  return new Judge(cluster, { goal, ...even });
+export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
+  const balanceOptions =
+    goal.type === 'rebalance' ? { safeShare: balancedMemoryFraction(cluster) } : {};
+  return new PlacementChecker(cluster, { goal, ...balanceOptions });
 }
 
 class Planner {
-  readonly #judge: Judge;
+  readonly #checker: PlacementChecker;
   readonly #cluster: Cluster;
   readonly #goal: PlanGoal;
   readonly #demands: Demands;
-  #choices: readonly Choice[] = [];
-  #stays: readonly StayingVm[] = [];
+  #choices: readonly HostAssignment[] = [];
+  #stayingVms: readonly StayingVm[] = [];
   /**
    * The total duration of the migrations planned to each host. Different links work in parallel.
    */
   readonly #queuesMs = new Map<number, number>();
 
-  constructor(judge: Judge, cluster: Cluster, goal: PlanGoal) {
-    this.#judge = judge;
+  constructor(checker: PlacementChecker, cluster: Cluster, goal: PlanGoal) {
+    this.#checker = checker;
     this.#cluster = cluster;
     this.#goal = goal;
     this.#demands = new Demands(cluster, goal.assumedBytesPerSec);
@@ -81,62 +86,70 @@ class Planner {
 
   /** Places the largest VMs first, because small VMs can fill the gaps that remain. */
   evacuate(from: number): void {
-    const judge = this.#judge;
-    const there = this.#vms().filter((vm) => judge.evaluator.hostOf(vm) === from);
-    there.sort((one, other) => {
-      const [a, b] = [judge.facts(one), judge.facts(other)];
+    const checker = this.#checker;
+    const residentVms = this.#vms().filter((vm) => checker.evaluator.hostOf(vm) === from);
+    residentVms.sort((one, other) => {
+      const [a, b] = [checker.facts(one), checker.facts(other)];
       return b.memoryBytes - a.memoryBytes || b.dirtyBytesPerSec - a.dirtyBytesPerSec;
     });
-    for (const vm of there) if (!this.#hasMoved(vm)) this.#moveAway(vm);
-    if (this.#stays.length === 0) return;
-    const moved = new Set(this.#choices.map(({ vm }) => vm));
+    for (const vm of residentVms) if (!this.#hasMoved(vm)) this.#moveAway(vm);
+    if (this.#stayingVms.length === 0) return;
+    const migratedVms = new Set(this.#choices.map(({ vm }) => vm));
     this.#rewind();
-    const movable = there.filter((vm) => moved.has(vm) || this.#best(vm) !== undefined);
-    if (movable.length > moved.size) this.#choices = repacked(judge, movable) ?? this.#choices;
+    const movable = residentVms.filter(
+      (vm) => migratedVms.has(vm) || this.#bestAssignment(vm) !== undefined,
+    );
+    if (movable.length > migratedVms.size)
+      this.#choices = searchRepacking(checker, movable) ?? this.#choices;
   }
 
   /** Adopts the given migrations. For an evacuation, also explains why each remaining VM stays. */
-  follow(choices: readonly Choice[]): void {
-    this.#take(choices);
+  adoptAssignments(choices: readonly HostAssignment[]): void {
+    this.#applyAssignments(choices);
     if (this.#goal.type !== 'evacuate') return;
-    const from = this.#judge.host(this.#goal.subject);
-    for (const vm of this.#vms()) if (this.#judge.evaluator.hostOf(vm) === from) this.#moveAway(vm);
+    const from = this.#checker.host(this.#goal.subject);
+    for (const vm of this.#vms())
+      if (this.#checker.evaluator.hostOf(vm) === from) this.#moveAway(vm);
   }
 
   /** Migrates the VM only if it violates a rule or another host is cheaper. */
   place(vm: number): void {
-    const judge = this.#judge;
-    if (judge.violations(vm).length > 0) return this.#moveAway(vm);
-    const best = this.#best(vm);
-    const staying = { vm, host: judge.evaluator.hostOf(vm) };
-    if (best !== undefined && costOf(judge, best) < costOf(judge, staying)) this.#take([best]);
+    const checker = this.#checker;
+    if (checker.violations(vm).length > 0) return this.#moveAway(vm);
+    const best = this.#bestAssignment(vm);
+    const staying = { vm, host: checker.evaluator.hostOf(vm) };
+    if (best !== undefined && costOf(checker, best) < costOf(checker, staying))
+      this.#applyAssignments([best]);
   }
 
   /** Brings those of the named VMs that run elsewhere back to `host`. */
   restore(host: number, names: readonly string[]): void {
-    const judge = this.#judge;
+    const checker = this.#checker;
     const away = names
-      .flatMap((name) => judge.vm(name) ?? [])
+      .flatMap((name) => checker.vm(name) ?? [])
       .filter((vm) => this.#origin(vm) !== host);
     // The members of an affinity group may return one by one.
     const targets = new Map(away.map((vm) => [vm, host]));
     for (const vm of away) {
-      const refusals = judge.refusals(vm, host, targets);
-      if (refusals.length === 0) this.#take([{ vm, host }]);
+      const refusals = checker.refusals(vm, host, targets);
+      if (refusals.length === 0) this.#applyAssignments([{ vm, host }]);
       else {
         targets.delete(vm);
-        const { name } = judge.facts(vm);
-        this.#stays = [...this.#stays, { vm: name, refusals, conflict: conflict(refusals) }];
+        const { name } = checker.facts(vm);
+        this.#stayingVms = [
+          ...this.#stayingVms,
+          { vm: name, refusals, conflict: smallestConflictingRuleSet(refusals) },
+        ];
       }
     }
   }
 
   /** Fixes rule violations first, then balances the load. */
   rebalance(): void {
-    const isMisplaced = (vm: number): boolean => this.#judge.violations(vm).length > 0;
+    const isMisplaced = (vm: number): boolean => this.#checker.violations(vm).length > 0;
     for (const vm of this.#vms()) if (!this.#hasMoved(vm) && isMisplaced(vm)) this.#moveAway(vm);
-    this.#choices = [...this.#choices, ...level(this.#judge, this.#cluster)];
-    this.#stays = this.#stays.filter(({ vm }) => isMisplaced(this.#judge.vm(vm) ?? 0));
+    this.#choices = [...this.#choices, ...balanceMemory(this.#checker, this.#cluster)];
+    this.#stayingVms = this.#stayingVms.filter(({ vm }) => isMisplaced(this.#checker.vm(vm) ?? 0));
   }
 
   /**
@@ -148,111 +161,120 @@ class Planner {
     const sign = this.#goal.withinMs === undefined ? -1 : 1;
     const ranked = this.#choices
       .map((choice) => {
-        const { weight } = this.#demands.of(this.#way(choice));
-        return { ...choice, weight, lengthMs: this.#lengthMs(choice) };
+        const { weight } = this.#demands.demandOf(this.#routeOf(choice));
+        return { ...choice, weight, lengthMs: this.#durationMs(choice) };
       })
       .sort((a, b) => b.weight - a.weight || sign * (a.lengthMs - b.lengthMs));
-    const ways = (inLegalOrder(this.#judge, ranked) ?? this.#choices).map((choice) => {
-      return { ...this.#way(choice), memoryBytes: this.#judge.facts(choice.vm).memoryBytes };
+    const routes = (orderLegally(this.#checker, ranked) ?? this.#choices).map((choice) => {
+      return { ...this.#routeOf(choice), memoryBytes: this.#checker.facts(choice.vm).memoryBytes };
     });
-    const estimates = timetable(ways, this.#cluster, this.#goal);
+    const estimates = timetable(routes, this.#cluster, this.#goal);
     return {
-      steps: ways.map((way, at) => ({ ...way, estimate: estimates[at] })),
-      stays: this.#stays.filter(({ vm }) => !ways.some((way) => way.vm === vm)),
+      steps: routes.map((route, at) => ({ ...route, estimate: estimates[at] })),
+      stays: this.#stayingVms.filter(({ vm }) => !routes.some((route) => route.vm === vm)),
     };
   }
 
   #moveAway(vm: number): void {
-    const best = this.#best(vm);
-    const choices = best === undefined ? this.#withGroup(vm) : [best];
-    if (choices !== null) return this.#take(choices);
-    const silent = this.#cluster.silent.map((host) => {
+    const best = this.#bestAssignment(vm);
+    const choices = best === undefined ? this.#assignAffinityGroup(vm) : [best];
+    if (choices !== null) return this.#applyAssignments(choices);
+    const silent = this.#cluster.unresponsiveHosts.map((host) => {
       return { host, rule: 'answer', reason: 'the host does not answer' } as const;
     });
-    const refused = this.#otherHosts(vm).flatMap((host) => this.#judge.refusals(vm, host));
+    const refused = this.#otherHosts(vm).flatMap((host) => this.#checker.refusals(vm, host));
     const refusals = [
-      ...(this.#goal.type === 'evacuate' ? [] : this.#judge.violations(vm)),
+      ...(this.#goal.type === 'evacuate' ? [] : this.#checker.violations(vm)),
       ...refused,
       ...silent,
     ];
-    const { name } = this.#judge.facts(vm);
-    this.#stays = [...this.#stays, { vm: name, refusals, conflict: conflict(refusals) }];
+    const { name } = this.#checker.facts(vm);
+    this.#stayingVms = [
+      ...this.#stayingVms,
+      { vm: name, refusals, conflict: smallestConflictingRuleSet(refusals) },
+    ];
   }
 
   /**
    * Picks the cheapest legal host, breaking ties by earliest arrival. With a deadline, arrival time
    * comes before cost.
    */
-  #best(vm: number): Choice | undefined {
+  #bestAssignment(vm: number): HostAssignment | undefined {
     const isHurried = this.#goal.withinMs !== undefined;
     return this.#otherHosts(vm)
-      .filter((host) => this.#judge.evaluator.mayFit(vm, host))
+      .filter((host) => this.#checker.evaluator.mayFit(vm, host))
       .map((host) => {
-        const endMs = (this.#queuesMs.get(host) ?? 0) + this.#lengthMs({ vm, host });
-        return { vm, host, endMs, cost: costOf(this.#judge, { vm, host }) };
+        const endMs = (this.#queuesMs.get(host) ?? 0) + this.#durationMs({ vm, host });
+        return { vm, host, endMs, cost: costOf(this.#checker, { vm, host }) };
       })
       .sort((a, b) => (isHurried ? 0 : a.cost - b.cost) || a.endMs - b.endMs || a.cost - b.cost)
-      .find(({ host }) => this.#judge.refusals(vm, host).length === 0 && this.#helps(vm, host));
+      .find(
+        ({ host }) =>
+          this.#checker.refusals(vm, host).length === 0 && this.#satisfiesSpreadRule(vm, host),
+      );
   }
 
   /** Rejects a migration that leaves the VM's `spread` rule violated, except in an evacuation. */
-  #helps(vm: number, host: number): boolean {
+  #satisfiesSpreadRule(vm: number, host: number): boolean {
     if (this.#goal.type === 'evacuate') return true;
-    const { evaluator } = this.#judge;
+    const { evaluator } = this.#checker;
     evaluator.move(vm, host);
-    const isNarrow = evaluator.brokenTies(vm).some(({ type }) => type === 'spread');
+    const isNarrow = evaluator.affinityViolations(vm).some(({ type }) => type === 'spread');
     evaluator.move(vm, this.#origin(vm));
     return !isNarrow;
   }
 
   /** Migrates the VM's whole affinity group to one host, one VM after the other. */
-  #withGroup(vm: number): readonly Choice[] | null {
-    const { evaluator } = this.#judge;
-    const ties = evaluator.problem.ties.filter(({ type }) => type === 'together');
-    const group = new Set(ties.flatMap(({ members }) => (members.includes(vm) ? members : [])));
+  #assignAffinityGroup(vm: number): readonly HostAssignment[] | null {
+    const { evaluator } = this.#checker;
+    const affinities = evaluator.problem.affinities.filter(({ type }) => type === 'together');
+    const group = new Set(
+      affinities.flatMap(({ members }) => (members.includes(vm) ? members : [])),
+    );
     if (group.size < 2) return null;
     for (const host of this.#otherHosts(vm)) {
       const away = [...group].filter((member) => evaluator.hostOf(member) !== host);
       if (away.some((member) => this.#hasMoved(member))) continue;
       const choices = away.map((member) => ({ vm: member, host }));
-      const ordered = inLegalOrder(this.#judge, choices);
+      const ordered = orderLegally(this.#checker, choices);
       if (ordered !== null) return ordered;
     }
     return null;
   }
 
-  #take(choices: readonly Choice[]): void {
+  #applyAssignments(choices: readonly HostAssignment[]): void {
     for (const { vm, host } of choices) {
-      this.#queuesMs.set(host, (this.#queuesMs.get(host) ?? 0) + this.#lengthMs({ vm, host }));
-      this.#judge.evaluator.move(vm, host);
+      this.#queuesMs.set(host, (this.#queuesMs.get(host) ?? 0) + this.#durationMs({ vm, host }));
+      this.#checker.evaluator.move(vm, host);
     }
     this.#choices = [...this.#choices, ...choices];
   }
 
   #rewind(): void {
-    for (const { vm } of this.#choices) this.#judge.evaluator.move(vm, this.#origin(vm));
+    for (const { vm } of this.#choices) this.#checker.evaluator.move(vm, this.#origin(vm));
   }
 
   /**
    * The estimated duration of a migration, for ranking destinations. An unmeasured link is assumed
    * to be as fast as the host's best link; otherwise no migration would ever use and measure it.
    */
-  #lengthMs(choice: Choice): number {
-    const demand = this.#demands.of(this.#way(choice));
+  #durationMs(choice: HostAssignment): number {
+    const demand = this.#demands.demandOf(this.#routeOf(choice));
     const links = this.#cluster.hosts[this.#origin(choice.vm)]?.links ?? [];
     const best = Math.max(0, ...links.map(({ bytesPerSec }) => bytesPerSec));
-    const rate = demand.link === null ? best || NOMINAL_BYTES_PER_SEC : aloneBytesPerSec(demand);
-    return demand.durationMs(rate) ?? ENDLESS_MS;
+    const rate =
+      demand.link === null ? best || NOMINAL_BYTES_PER_SEC : uncontendedBytesPerSec(demand);
+    return demand.durationMs(rate) ?? NON_CONVERGING_DURATION_MS;
   }
 
-  #way({ vm, host }: Choice): Way {
-    const judge = this.#judge;
-    const from = judge.hostName(this.#origin(vm));
-    return { vm: judge.facts(vm).name, from, to: judge.hostName(host) };
+  #routeOf({ vm, host }: HostAssignment): MigrationRoute {
+    const checker = this.#checker;
+    const from = checker.hostName(this.#origin(vm));
+    return { vm: checker.facts(vm).name, from, to: checker.hostName(host) };
   }
 
   #vms(): readonly number[] {
-    return [...this.#judge.evaluator.problem.vms.keys()];
+    return [...this.#checker.evaluator.problem.vms.keys()];
   }
 
   #otherHosts(vm: number): readonly number[] {
@@ -260,10 +282,10 @@ class Planner {
   }
 
   #origin(vm: number): number {
-    return this.#judge.evaluator.problem.vms[vm]?.host ?? 0;
+    return this.#checker.evaluator.problem.vms[vm]?.host ?? 0;
   }
 
   #hasMoved(vm: number): boolean {
-    return this.#judge.evaluator.hostOf(vm) !== this.#origin(vm);
+    return this.#checker.evaluator.hostOf(vm) !== this.#origin(vm);
   }
 }

@@ -8,9 +8,9 @@ export interface Problem {
   readonly resources: readonly Resource[];
   readonly hosts: readonly ProblemHost[];
   readonly vms: readonly ProblemVm[];
-  readonly ties: readonly Tie[];
+  readonly affinities: readonly AffinityConstraint[];
   readonly balances: readonly Balance[];
-  readonly moveCosts: MoveCosts;
+  readonly migrationCosts: MigrationCosts;
 }
 
 export interface Resource {
@@ -47,7 +47,7 @@ export interface ProblemVm {
 }
 
 /** An affinity rule: it constrains where a group of VMs may run relative to each other. */
-export type Tie = {
+export type AffinityConstraint = {
   /** Indices of VMs, without repetition. */
   readonly members: readonly number[];
   /** The zone of each host. Depending on the rule, a zone is a host, a rack or a site. */
@@ -72,7 +72,7 @@ export interface Balance {
   readonly weight: number;
 }
 
-export interface MoveCosts {
+export interface MigrationCosts {
   readonly perVm: number;
   /**
    * This cost is multiplied by the largest number of VMs that are migrated from any one service (a

@@ -4,9 +4,9 @@
  * VMs.
  */
 import { seededStream } from '../../util/seeded-stream.ts';
-import { type Choice, inLegalOrder } from './choices.ts';
+import type { PlacementChecker } from './checker.ts';
+import { type HostAssignment, orderLegally } from './choices.ts';
 import { Evaluator } from './evaluator.ts';
-import type { Judge } from './judge.ts';
 import { Search } from './search.ts';
 
 /**
@@ -20,12 +20,15 @@ const STEPS = 2_000;
  * Returns legal migrations that take all VMs in `leaving` off their host, or null if none were
  * found. No moves may have been applied to `judge` yet.
  */
-export function repacked(judge: Judge, leaving: readonly number[]): readonly Choice[] | null {
-  const { problem } = judge.evaluator;
+export function searchRepacking(
+  checker: PlacementChecker,
+  leaving: readonly number[],
+): readonly HostAssignment[] | null {
+  const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm, at) => {
     if (!leaving.includes(at)) return vm;
     const allowed = Uint8Array.from(problem.hosts, (_, host) =>
-      host === vm.host || judge.isClosed(host) ? 0 : (vm.allowed?.[host] ?? 1),
+      host === vm.host || checker.isClosed(host) ? 0 : (vm.allowed?.[host] ?? 1),
     );
     return { ...vm, allowed };
   });
@@ -35,14 +38,14 @@ export function repacked(judge: Judge, leaving: readonly number[]): readonly Cho
     ...problem,
     vms,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
-    moveCosts: { perVm: 0, perService: 0, between: null },
+    migrationCosts: { perVm: 0, perService: 0, between: null },
   });
   const search = new Search(evaluator, seededStream(1), leaving);
   for (let round = 0; round < ROUNDS; round += 1) {
     search.run(STEPS);
     const choices = leaving.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
     if (choices.some(({ vm, host }) => host === vms[vm]?.host)) continue;
-    const ordered = inLegalOrder(judge, choices);
+    const ordered = orderLegally(checker, choices);
     if (ordered !== null) return ordered;
   }
   return null;

@@ -5,7 +5,7 @@
  */
 import type { Evaluator } from './evaluator.ts';
 
-export interface ReserveTerms {
+export interface ReserveParameters {
   readonly protectedHosts: readonly number[];
   readonly mayRestart: (vm: number, host: number) => boolean;
 }
@@ -14,10 +14,13 @@ export interface ReserveTerms {
  * The limit on backtracking steps when fitting a failed host's VMs onto the other hosts. Bin
  * packing is NP-hard, so beyond this limit the VMs are assumed not to fit.
  */
-const RETREATS_MAX = 2_000;
+const BACKTRACKS_MAX = 2_000;
 
 /** The protected hosts whose failure would leave a VM with no host to restart on. */
-export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): readonly number[] {
+export function uncoveredHosts(
+  evaluator: Evaluator,
+  parameters: ReserveParameters,
+): readonly number[] {
   const { hosts, vms } = evaluator.problem;
   const needsOf = (vm: number): readonly number[] => vms[vm]?.needs ?? [];
   const residents = hosts.map((): number[] => []);
@@ -27,22 +30,23 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
   );
   // With the emptiest hosts first, most VMs find their place at the first try.
   const targets = [...hosts.keys()].sort((a, b) => (free[b]?.[0] ?? 0) - (free[a]?.[0] ?? 0));
-  return terms.protectedHosts.filter((lost) => {
-    const homeless = residents[lost] ?? [];
-    homeless.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
-    let retreats = 0;
+  return parameters.protectedHosts.filter((lost) => {
+    const displacedVms = residents[lost] ?? [];
+    displacedVms.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
+    let backtracks = 0;
     const fitFrom = (at: number): boolean => {
-      const vm = homeless[at];
+      const vm = displacedVms[at];
       if (vm === undefined) return true;
       return targets.some((host) => {
-        if (host === lost || retreats > RETREATS_MAX || !terms.mayRestart(vm, host)) return false;
-        const room = free[host] ?? [];
-        const rest = room.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));
+        if (host === lost || backtracks > BACKTRACKS_MAX || !parameters.mayRestart(vm, host))
+          return false;
+        const freeCapacity = free[host] ?? [];
+        const rest = freeCapacity.map((amount, resource) => amount - (needsOf(vm)[resource] ?? 0));
         if (rest.some((amount) => amount < 0)) return false;
         free[host] = rest;
         const fits = fitFrom(at + 1);
-        free[host] = room;
-        if (!fits) retreats += 1;
+        free[host] = freeCapacity;
+        if (!fits) backtracks += 1;
         return fits;
       });
     };
@@ -54,17 +58,17 @@ export function uncoveredHosts(evaluator: Evaluator, terms: ReserveTerms): reado
  * The host that would lose its failover capacity if `vm` migrated to `host`, or undefined. A
  * shortage that another host already had does not forbid the migration.
  */
-export function uncoveredBy(
+export function hostUncoveredByMigration(
   evaluator: Evaluator,
-  terms: ReserveTerms,
+  parameters: ReserveParameters,
   { vm, host }: { readonly vm: number; readonly host: number },
 ): number | undefined {
-  if (terms.protectedHosts.length === 0) return undefined;
+  if (parameters.protectedHosts.length === 0) return undefined;
   const from = evaluator.hostOf(vm);
   evaluator.move(vm, host);
-  const after = uncoveredHosts(evaluator, terms);
+  const after = uncoveredHosts(evaluator, parameters);
   evaluator.move(vm, from);
   if (after.length === 0) return undefined;
-  const before = uncoveredHosts(evaluator, { ...terms, protectedHosts: after });
+  const before = uncoveredHosts(evaluator, { ...parameters, protectedHosts: after });
   return after.find((lost) => lost === host || !before.includes(lost));
 }

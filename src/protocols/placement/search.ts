@@ -10,15 +10,15 @@ const SWAP_EVERY = 3;
 
 export class Search {
   readonly #evaluator: Evaluator;
-  readonly #chance: SeededStream;
+  readonly #random: SeededStream;
   readonly #movable: readonly number[];
   readonly #hostCount: number;
 
   /** `movable` are the VMs that the search may touch; default all. */
-  constructor(evaluator: Evaluator, chance: SeededStream, movable?: readonly number[]) {
+  constructor(evaluator: Evaluator, random: SeededStream, movable?: readonly number[]) {
     const { vms, hosts } = evaluator.problem;
     this.#evaluator = evaluator;
-    this.#chance = chance;
+    this.#random = random;
     this.#movable = movable ?? [...vms.keys()];
     this.#hostCount = hosts.length;
   }
@@ -33,37 +33,37 @@ export class Search {
 
   #shift(): void {
     const evaluator = this.#evaluator;
-    const vm = this.#someVm();
-    const host = this.#chance.below(this.#hostCount);
+    const vm = this.#randomMovableVm();
+    const host = this.#random.below(this.#hostCount);
     const from = evaluator.hostOf(vm);
     if (host === from || !evaluator.mayFit(vm, host)) return;
-    const { broken, cost } = evaluator;
+    const { violationCount, cost } = evaluator;
     evaluator.move(vm, host);
-    if (this.#isWorse(broken, cost)) evaluator.move(vm, from);
+    if (this.#isWorse(violationCount, cost)) evaluator.move(vm, from);
   }
 
   #swap(): void {
     const evaluator = this.#evaluator;
-    const one = this.#someVm();
-    const other = this.#someVm();
-    const here = evaluator.hostOf(one);
-    const there = evaluator.hostOf(other);
-    if (here === there) return;
-    const { broken, cost } = evaluator;
-    evaluator.move(one, there);
-    evaluator.move(other, here);
-    if (!this.#isWorse(broken, cost)) return;
-    evaluator.move(other, there);
-    evaluator.move(one, here);
+    const one = this.#randomMovableVm();
+    const other = this.#randomMovableVm();
+    const oneHost = evaluator.hostOf(one);
+    const otherHost = evaluator.hostOf(other);
+    if (oneHost === otherHost) return;
+    const { violationCount, cost } = evaluator;
+    evaluator.move(one, otherHost);
+    evaluator.move(other, oneHost);
+    if (!this.#isWorse(violationCount, cost)) return;
+    evaluator.move(other, otherHost);
+    evaluator.move(one, oneHost);
   }
 
-  #someVm(): number {
-    return this.#movable[this.#chance.below(this.#movable.length)] as number;
+  #randomMovableVm(): number {
+    return this.#movable[this.#random.below(this.#movable.length)] as number;
   }
 
   /** A placement that breaks fewer constraints is better at any cost. */
   #isWorse(broken: number, cost: number): boolean {
     const now = this.#evaluator;
-    return now.broken > broken || (now.broken === broken && now.cost > cost);
+    return now.violationCount > broken || (now.violationCount === broken && now.cost > cost);
   }
 }

@@ -1,25 +1,36 @@
 /** Evaluates, for each host, whether a VM may run there and at what cost. */
 import { type HostVerdict, NO_RULES } from '../../ports/placement.ts';
+import { PlacementChecker } from './checker.ts';
 import { costOf } from './choices.ts';
 import { type Cluster, EMPTY_HOST, type VmFacts } from './cluster.ts';
-import { Judge } from './judge.ts';
 
 /**
  * Evaluates every host for the VM, and sorts the best first: legal before illegal, then the
  * cheapest, then the emptiest.
  */
-export function verdicts(vm: number, judge: Judge, cluster: Cluster): readonly HostVerdict[] {
-  const { evaluator } = judge;
-  const here = evaluator.hostOf(vm);
-  const found = cluster.hosts.map(({ name, memoryBytes }, host): HostVerdict => {
-    const isThere = host === here;
-    const refusals = isThere ? judge.violations(vm) : judge.refusals(vm, host);
-    const load = evaluator.loads.load(host, 0) + (isThere ? 0 : judge.facts(vm).memoryBytes);
+export function rankHosts(
+  vm: number,
+  checker: PlacementChecker,
+  cluster: Cluster,
+): readonly HostVerdict[] {
+  const { evaluator } = checker;
+  const currentHost = evaluator.hostOf(vm);
+  const hostVerdicts = cluster.hosts.map(({ name, memoryBytes }, host): HostVerdict => {
+    const isCurrentHost = host === currentHost;
+    const refusals = isCurrentHost ? checker.violations(vm) : checker.refusals(vm, host);
+    const load =
+      evaluator.loads.load(host, 0) + (isCurrentHost ? 0 : checker.facts(vm).memoryBytes);
     const loadShare = load / Math.max(1, memoryBytes);
-    return { host: name, isThere, refusals, loadShare, cost: costOf(judge, { vm, host }) };
+    return {
+      host: name,
+      isThere: isCurrentHost,
+      refusals,
+      loadShare,
+      cost: costOf(checker, { vm, host }),
+    };
   });
   const isRefused = ({ refusals }: HostVerdict): number => Math.min(1, refusals.length);
-  return found.sort(
+  return hostVerdicts.sort(
     (a, b) => isRefused(a) - isRefused(b) || a.cost - b.cost || a.loadShare - b.loadShare,
   );
 }
@@ -28,11 +39,11 @@ export function verdicts(vm: number, judge: Judge, cluster: Cluster): readonly H
  * Like `verdicts`, for a VM that is not running: it is evaluated as if it came from a host outside
  * the cluster.
  */
-export function verdictsOnStart(vm: VmFacts, cluster: Cluster): readonly HostVerdict[] {
+export function rankHostsForStart(vm: VmFacts, cluster: Cluster): readonly HostVerdict[] {
   const unpinned = { ...(cluster.rules.get(vm.name) ?? NO_RULES), isPinned: false };
   const rules = new Map(cluster.rules).set(vm.name, unpinned);
   const widened = { ...cluster, rules, hosts: [...cluster.hosts, { ...EMPTY_HOST, vms: [vm] }] };
-  const judge = new Judge(widened);
-  const last = judge.evaluator.problem.vms.length - 1;
-  return verdicts(last, judge, widened).filter(({ isThere }) => !isThere);
+  const checker = new PlacementChecker(widened);
+  const last = checker.evaluator.problem.vms.length - 1;
+  return rankHosts(last, checker, widened).filter(({ isThere: isCurrentHost }) => !isCurrentHost);
 }

@@ -13,35 +13,35 @@ export function handToStateMachine(state: ReplicaState): void {
   const { log, limits } = state;
   if (state.partial?.phase === 'installing') return;
   for (;;) {
-    const end = Math.min(state.commit, log.stableIndex, nextCut(state));
-    const room = limits.applyingBytes - state.applyingBytes;
-    if (state.handed >= end || room <= 0) return;
-    const entries = log.slice(state.handed + 1, end, room);
+    const end = Math.min(state.commit, log.stableIndex, nextSnapshotIndex(state));
+    const availableBytes = limits.applyingBytes - state.applyingBytes;
+    if (state.dispatchedIndex >= end || availableBytes <= 0) return;
+    const entries = log.slice(state.dispatchedIndex + 1, end, availableBytes);
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
-    state.handed += entries.length;
+    state.dispatchedIndex += entries.length;
     state.applyingBytes += bytes;
-    state.applying.push({ index: state.handed, bytes });
+    state.applying.push({ index: state.dispatchedIndex, bytes });
     state.emit({ type: 'apply', entries });
     const every = limits.snapshotEveryEntries;
-    if (every > 0 && state.handed % every === 0 && state.takingSnapshotAt === null) {
-      state.takingSnapshotAt = state.handed;
-      const term = log.termAt(state.handed);
+    if (every > 0 && state.dispatchedIndex % every === 0 && state.pendingSnapshotIndex === null) {
+      state.pendingSnapshotIndex = state.dispatchedIndex;
+      const term = log.termAt(state.dispatchedIndex);
       assert(term !== null, 'the entry passed to the state machine is in the log');
-      const configuration = state.configurations.at(state.handed);
-      state.emit({ type: 'takeSnapshot', index: state.handed, term, configuration });
+      const configuration = state.configurations.at(state.dispatchedIndex);
+      state.emit({ type: 'takeSnapshot', index: state.dispatchedIndex, term, configuration });
     }
   }
 }
 
-function nextCut(state: ReplicaState): LogIndex {
+function nextSnapshotIndex(state: ReplicaState): LogIndex {
   const every = state.limits.snapshotEveryEntries;
   if (every === 0) return Number.POSITIVE_INFINITY;
-  return (Math.floor(state.handed / every) + 1) * every;
+  return (Math.floor(state.dispatchedIndex / every) + 1) * every;
 }
 
-export function applied(state: ReplicaState, index: LogIndex): void {
-  assert(index <= state.handed, 'only entries passed to the state machine are applied');
+export function onApplied(state: ReplicaState, index: LogIndex): void {
+  assert(index <= state.dispatchedIndex, 'only entries passed to the state machine are applied');
   if (index <= state.applied) return;
   state.applied = index;
   while ((state.applying[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {

@@ -23,19 +23,19 @@ export function lostEndOf(
 ): LogPosition | null {
   if (damagedIndex === null) return null;
   const lost = { index: damagedIndex, term: damagedTerm ?? term };
-  return reaches(last, lost) ? null : lost;
+  return isAtOrBeyond(last, lost) ? null : lost;
 }
 
 /** Whether a log that ends at `last` covers every entry that our corrupt tail may have held. */
 export function reachesLostEnd({ lostEnd }: ReplicaState, last: LogPosition): boolean {
-  return lostEnd === null || reaches(last, lostEnd);
+  return lostEnd === null || isAtOrBeyond(last, lostEnd);
 }
 
 /** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
-export function heal(state: ReplicaState, position: LogPosition): void {
+export function repairLostTail(state: ReplicaState, position: LogPosition): void {
   if (reachesLostEnd(state, position)) state.lostEnd = null;
 }
 
-export function reaches(last: LogPosition, lost: LogPosition): boolean {
+export function isAtOrBeyond(last: LogPosition, lost: LogPosition): boolean {
   return last.term > lost.term || (last.term === lost.term && last.index >= lost.index);
 }

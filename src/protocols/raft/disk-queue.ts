@@ -8,7 +8,7 @@ import { assert } from '../../util/assert.ts';
 import type { Effect, Entry, LogIndex, Persist, ReplicaId, Snapshot, Term } from './types.ts';
 
 /** What a completed write means for the replica. */
-export interface Written {
+export interface CompletedWrite {
   readonly token: number;
   readonly sinceUs: number;
   /**
@@ -40,22 +40,22 @@ export class DiskQueue {
   #isTermDirty = false;
   #dirtyFrom: LogIndex | null = null;
   #installing: Snapshot | null = null;
-  readonly #writes: Written[] = [];
+  readonly #writes: CompletedWrite[] = [];
   readonly #chunks: Effect[] = [];
 
   get oldestSinceUs(): number | null {
     return this.#writes[0]?.sinceUs ?? null;
   }
 
-  termChanged(): void {
+  markTermDirty(): void {
     this.#isTermDirty = true;
   }
 
-  appended(fromIndex: LogIndex): void {
+  onAppended(fromIndex: LogIndex): void {
     this.#dirtyFrom = Math.min(this.#dirtyFrom ?? fromIndex, fromIndex);
   }
 
-  truncated(index: LogIndex): void {
+  onTruncated(index: LogIndex): void {
     for (const write of this.#writes) write.lastIndex = Math.min(write.lastIndex, index - 1);
     if (this.#dirtyFrom !== null) this.#dirtyFrom = Math.min(this.#dirtyFrom, index);
   }
@@ -86,11 +86,11 @@ export class DiskQueue {
   }
 
   /** Whether this step has anything to write. */
-  get owes(): boolean {
-    return this.#owesPersist || this.#chunks.length > 0;
+  get hasPendingWrites(): boolean {
+    return this.#needsPersist || this.#chunks.length > 0;
   }
 
-  get #owesPersist(): boolean {
+  get #needsPersist(): boolean {
     return this.#isTermDirty || this.#dirtyFrom !== null || this.#installing !== null;
   }
 
@@ -98,7 +98,7 @@ export class DiskQueue {
   flush(source: DiskSource, effects: Effect[]): void {
     for (const chunk of this.#chunks) effects.push(chunk);
     this.#chunks.length = 0;
-    if (!this.#owesPersist) return;
+    if (!this.#needsPersist) return;
     const from = this.#dirtyFrom;
     this.#issuedToken += 1;
     const token = this.#issuedToken;
@@ -136,7 +136,7 @@ export class DiskQueue {
   }
 
   /** Removes and returns the writes up to `token`, oldest first. */
-  finished(token: number): readonly Written[] {
+  takeCompleted(token: number): readonly CompletedWrite[] {
     assert(token <= this.#issuedToken, 'only an issued write becomes durable');
     this.#durableToken = Math.max(this.#durableToken, token);
     let count = 0;

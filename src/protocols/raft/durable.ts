@@ -2,15 +2,15 @@
 import { handToStateMachine } from './apply.ts';
 import { countOwnVote } from './election.ts';
 import { advanceCommit } from './replication/commit.ts';
-import { completed, installed } from './snapshots/receiver.ts';
+import { onSnapshotInstalled, onSnapshotWritten } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
 
-export function durable(state: ReplicaState, token: number): void {
+export function onDurable(state: ReplicaState, token: number): void {
   const { log } = state;
-  for (const { lastIndex, installs, completes } of state.disk.finished(token)) {
+  for (const { lastIndex, installs, completes } of state.disk.takeCompleted(token)) {
     log.stableIndex = Math.max(log.stableIndex, lastIndex);
-    if (installs !== null) installed(state, installs);
-    if (completes !== null) completed(state, completes);
+    if (installs !== null) onSnapshotInstalled(state, installs);
+    if (completes !== null) onSnapshotWritten(state, completes);
   }
   countOwnVote(state);
   advanceCommit(state);

@@ -9,7 +9,7 @@ import { isVoter } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
 import { reachesLostEnd } from './damage.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
-import { expireForwarded } from './reads/read-index.ts';
+import { expireForwardedReads } from './reads/read-index.ts';
 import { armHeartbeat, beginRound, quorumContactUs } from './replication/heartbeat.ts';
 import { appendOwn, trackMembers } from './replication/leader-log.ts';
 import { replicate } from './replication/replication.ts';
@@ -23,10 +23,10 @@ const REASONS = {
   unanimous: 'all voters granted the pre-vote, despite a corrupt log tail',
 } as const;
 
-export function electionTimer(state: ReplicaState): void {
+export function onElectionTimer(state: ReplicaState): void {
   state.electionTimerFired();
   if (state.role === 'leader') return;
-  expireForwarded(state);
+  expireForwardedReads(state);
   if (state.nowUs < state.electionDeadlineUs) return state.armElection();
   if (mayStartElection(state)) return startPreVote(state);
   state.drawElectionTimeout();
@@ -50,7 +50,7 @@ function isEligible({ configurations, commit, id }: ReplicaState): boolean {
 export function startPreVote(state: ReplicaState): void {
   // Do not campaign while we have recently heard from a leader. Its read lease assumes that we vote
   // for no other candidate for an election timeout, and that includes ourselves.
-  if (state.role === 'leader' || !mayStartElection(state) || protectsLeader(state)) return;
+  if (state.role === 'leader' || !mayStartElection(state) || believesLeaderAlive(state)) return;
   becomeCandidate(state, 'preCandidate', 'the election timeout expired');
   state.votes.set(state.id, true);
   state.damagedGrants.clear();
@@ -148,8 +148,8 @@ function becomeLeader(state: ReplicaState): void {
   state.votes.clear();
   state.peers.clear();
   state.leaseRevoked = false;
-  state.workedUs = state.nowUs;
-  state.restEndUs = null;
+  state.lastActivityUs = state.nowUs;
+  state.quiescenceEndUs = null;
   state.uncommittedBytes = 0;
   state.reads.newTerm();
   state.changeRole('leader', state.id, 'elected');
@@ -177,23 +177,25 @@ function becomeLeader(state: ReplicaState): void {
 // Voting -----------------------------------------------------------------------------------------
 
 /** Leader stickiness: true while we believe that a leader is alive, so candidates are rejected. */
-export function protectsLeader(state: ReplicaState): boolean {
-  const heardUs = state.role === 'leader' ? quorumContactUs(state) : state.heardUs;
-  return state.nowUs - heardUs < state.timing.electionUs;
+export function believesLeaderAlive(state: ReplicaState): boolean {
+  const lastContactUs = state.role === 'leader' ? quorumContactUs(state) : state.lastContactUs;
+  return state.nowUs - lastContactUs < state.timing.electionUs;
 }
 
 /**
  * Raft's check that a candidate's log is at least as up-to-date as ours. It uses only the entries
  * that we still have, so callers must check separately for entries lost to corruption.
  */
-function wouldElect(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
+function isCandidateUpToDate(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
   return !state.voteDamaged && state.log.isCoveredBy(lastIndex, lastTerm);
 }
 
-export function preVoteRequest(state: ReplicaState, message: PreVoteRequest): void {
+export function onPreVoteRequest(state: ReplicaState, message: PreVoteRequest): void {
   const { from: to, lastIndex, lastTerm } = message;
   const granted =
-    message.term > state.term && !protectsLeader(state) && wouldElect(state, lastIndex, lastTerm);
+    message.term > state.term &&
+    !believesLeaderAlive(state) &&
+    isCandidateUpToDate(state, lastIndex, lastTerm);
   const term = granted ? message.term : state.term;
   const damaged = granted && !reachesLostEnd(state, { index: lastIndex, term: lastTerm });
   state.send(
@@ -202,7 +204,7 @@ export function preVoteRequest(state: ReplicaState, message: PreVoteRequest): vo
   );
 }
 
-export function preVoteReply(state: ReplicaState, message: PreVoteReply): void {
+export function onPreVoteReply(state: ReplicaState, message: PreVoteReply): void {
   if (state.role !== 'preCandidate') return;
   if (message.granted && message.term !== state.term + 1) return;
   state.votes.set(message.from, message.granted);
@@ -215,13 +217,13 @@ export function preVoteReply(state: ReplicaState, message: PreVoteReply): void {
  * rejected a lower one. The vote is refused if we recently heard from a leader, even one of the
  * previous term, unless that leader asked for this election.
  */
-export function voteRequest(state: ReplicaState, message: VoteRequest): void {
+export function onVoteRequest(state: ReplicaState, message: VoteRequest): void {
   const { from: to, lastIndex, lastTerm, transfer, unanimous } = message;
   const { term } = state;
-  const isPromised = state.leader !== null || (!transfer && protectsLeader(state));
+  const isPromised = state.leader !== null || (!transfer && believesLeaderAlive(state));
   const isFree = state.vote === to || (state.vote === null && !isPromised);
   const isWhole = unanimous || reachesLostEnd(state, { index: lastIndex, term: lastTerm });
-  const granted = isFree && isWhole && wouldElect(state, lastIndex, lastTerm);
+  const granted = isFree && isWhole && isCandidateUpToDate(state, lastIndex, lastTerm);
   if (granted) {
     if (state.vote === null) state.setTerm(term, to);
     state.drawElectionTimeout();
@@ -229,7 +231,7 @@ export function voteRequest(state: ReplicaState, message: VoteRequest): void {
   state.send({ type: 'voteReply', from: state.id, to, term, granted }, 'term');
 }
 
-export function voteReply(state: ReplicaState, message: VoteReply): void {
+export function onVoteReply(state: ReplicaState, message: VoteReply): void {
   if (state.role !== 'candidate') return;
   state.votes.set(message.from, message.granted);
   tally(state);

@@ -57,8 +57,8 @@ export const DEFAULT_TIMING: RaftTiming = {
   diskStallUs: 300_000,
 };
 
-export function checkedLimits(given: Partial<RaftLimits> | undefined): RaftLimits {
-  const limits = { ...DEFAULT_LIMITS, ...given };
+export function checkedLimits(overrides: Partial<RaftLimits> | undefined): RaftLimits {
+  const limits = { ...DEFAULT_LIMITS, ...overrides };
   for (const [name, value] of Object.entries(limits)) {
     const least = name === 'snapshotEveryEntries' || name === 'keptTailEntries' ? 0 : 1;
     assert(
@@ -69,8 +69,8 @@ export function checkedLimits(given: Partial<RaftLimits> | undefined): RaftLimit
   return limits;
 }
 
-export function checkedTiming(given: Partial<RaftTiming> | undefined): RaftTiming {
-  const timing = { ...DEFAULT_TIMING, ...given };
+export function checkedTiming(overrides: Partial<RaftTiming> | undefined): RaftTiming {
+  const timing = { ...DEFAULT_TIMING, ...overrides };
   for (const [name, value] of Object.entries(timing)) {
     assert(Number.isSafeInteger(value) && value > 0, `${name} is a positive integer`);
   }

@@ -119,12 +119,12 @@ export class RaftLog {
    * a log that has `term` at `index`. This lets conflict resolution skip whole terms instead of
    * probing entry by entry.
    */
-  agreement(index: LogIndex, term: Term): LogPosition {
+  lastPossibleMatch(index: LogIndex, term: Term): LogPosition {
     let at = Math.min(index, this.lastIndex);
     for (; at >= this.#base.index; at -= 1) {
-      const own = this.termAt(at);
-      assert(own !== null, 'the log has no gap');
-      if (own <= term) return { index: at, term: own };
+      const localTerm = this.termAt(at);
+      assert(localTerm !== null, 'the log has no gap');
+      if (localTerm <= term) return { index: at, term: localTerm };
     }
     // The match lies in the compacted prefix, so the follower will need a snapshot.
     return { index: at, term: 0 };

@@ -11,18 +11,18 @@
  * - disk-queue: which writes are durable, and which messages wait for them
  */
 import { assert } from '../../util/assert.ts';
-import { applied } from './apply.ts';
-import { durable } from './durable.ts';
-import { electionTimer, startPreVote } from './election.ts';
+import { onApplied } from './apply.ts';
+import { onDurable } from './durable.ts';
+import { onElectionTimer, startPreVote } from './election.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
+import { wakeIfNeeded } from './quiescence.ts';
 import { read } from './reads/read-index.ts';
 import { receive } from './receive.ts';
-import { heartbeatTimer } from './replication/heartbeat.ts';
-import { unreachable } from './replication/leader.ts';
-import { wakeFor } from './rest.ts';
-import { snapshotTaken } from './snapshots/compaction.ts';
-import { snapshotVerified } from './snapshots/receiver.ts';
-import { snapshotRead } from './snapshots/transfer.ts';
+import { onHeartbeatTimer } from './replication/heartbeat.ts';
+import { onPeerUnreachable } from './replication/leader.ts';
+import { onSnapshotTaken } from './snapshots/compaction.ts';
+import { onSnapshotVerified } from './snapshots/receiver.ts';
+import { onSnapshotChunkRead } from './snapshots/transfer.ts';
 import { start } from './start.ts';
 import { ReplicaState } from './state.ts';
 import { statusOf } from './status.ts';
@@ -59,12 +59,12 @@ function step(state: ReplicaState, input: Timed<Input>): readonly Effect[] {
   if (state.halted !== null) return refuseHalted(input);
   state.begin(input.nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
-  wakeFor(state, input);
-  take(state, input);
+  wakeIfNeeded(state, input);
+  handleInput(state, input);
   return state.finish();
 }
 
-function take(
+function handleInput(
   state: ReplicaState,
   input: Exclude<Input, { readonly type: 'persistFailed' }>,
 ): void {
@@ -74,7 +74,7 @@ function take(
     case 'message':
       return receive(state, input.message);
     case 'timer':
-      return input.id === 'election' ? electionTimer(state) : heartbeatTimer(state);
+      return input.id === 'election' ? onElectionTimer(state) : onHeartbeatTimer(state);
     case 'propose':
       return propose(state, input.commands);
     case 'changeConfiguration':
@@ -84,20 +84,20 @@ function take(
     case 'read':
       return read(state, input.requestId, input.guarantee);
     case 'persisted':
-      return durable(state, input.token);
+      return onDurable(state, input.token);
     case 'applied':
-      return applied(state, input.index);
+      return onApplied(state, input.index);
     case 'snapshotTaken':
-      return snapshotTaken(state, input);
+      return onSnapshotTaken(state, input);
     case 'snapshotFailed':
-      if (state.takingSnapshotAt === input.index) state.takingSnapshotAt = null;
+      if (state.pendingSnapshotIndex === input.index) state.pendingSnapshotIndex = null;
       return;
     case 'snapshotRead':
-      return snapshotRead(state, input);
+      return onSnapshotChunkRead(state, input);
     case 'snapshotVerified':
-      return snapshotVerified(state, input.digest, input.ok);
+      return onSnapshotVerified(state, input.digest, input.ok);
     case 'unreachable':
-      return unreachable(state, input.id);
+      return onPeerUnreachable(state, input.id);
     case 'campaign':
       return startPreVote(state);
     case 'wake':

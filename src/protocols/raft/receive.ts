@@ -1,27 +1,27 @@
 /** The first checks of every message: its sender and its term. */
 import {
-  preVoteReply,
-  preVoteRequest,
-  protectsLeader,
-  voteReply,
-  voteRequest,
+  believesLeaderAlive,
+  onPreVoteReply,
+  onPreVoteRequest,
+  onVoteReply,
+  onVoteRequest,
 } from './election.ts';
-import { readIndexReply, readIndexRequest } from './reads/read-index.ts';
-import { appendRequest, heartbeat, timeoutNow } from './replication/follower.ts';
-import { appendReply, heartbeatReply, snapshotReply } from './replication/leader.ts';
+import { onReadIndexReply, onReadIndexRequest } from './reads/read-index.ts';
+import { onAppendRequest, onHeartbeat, onTimeoutNow } from './replication/follower.ts';
+import { onAppendReply, onHeartbeatReply, onSnapshotReply } from './replication/leader.ts';
 import { becomeFollower } from './role.ts';
-import { snapshotChunk, snapshotOffer } from './snapshots/receiver.ts';
+import { onSnapshotChunk, onSnapshotOffer } from './snapshots/receiver.ts';
 import type { ReplicaState } from './state.ts';
 import type { Message } from './types.ts';
 
 export function receive(state: ReplicaState, message: Message): void {
   if (message.to !== state.id || message.from === state.id) return;
   // A pre-vote carries a future term, so it must not change the receiver's term.
-  if (message.type === 'preVoteRequest') return preVoteRequest(state, message);
-  if (message.type === 'preVoteReply' && message.granted) return preVoteReply(state, message);
-  if (message.term < state.term) return receiveOld(state, message);
+  if (message.type === 'preVoteRequest') return onPreVoteRequest(state, message);
+  if (message.type === 'preVoteReply' && message.granted) return onPreVoteReply(state, message);
+  if (message.term < state.term) return answerStaleTerm(state, message);
   if (message.term > state.term) {
-    if (message.type === 'voteRequest' && !message.transfer && protectsLeader(state)) return;
+    if (message.type === 'voteRequest' && !message.transfer && believesLeaderAlive(state)) return;
     const leader = isFromLeader(message) ? message.from : null;
     becomeFollower(state, message.term, leader, `${message.from} is in term ${message.term}`);
   }
@@ -33,31 +33,31 @@ function dispatch(state: ReplicaState, message: Message): void {
     case 'preVoteRequest':
       return;
     case 'preVoteReply':
-      return preVoteReply(state, message);
+      return onPreVoteReply(state, message);
     case 'voteRequest':
-      return voteRequest(state, message);
+      return onVoteRequest(state, message);
     case 'voteReply':
-      return voteReply(state, message);
+      return onVoteReply(state, message);
     case 'appendRequest':
-      return appendRequest(state, message);
+      return onAppendRequest(state, message);
     case 'appendReply':
-      return appendReply(state, message);
+      return onAppendReply(state, message);
     case 'heartbeat':
-      return heartbeat(state, message);
+      return onHeartbeat(state, message);
     case 'heartbeatReply':
-      return heartbeatReply(state, message);
+      return onHeartbeatReply(state, message);
     case 'snapshotOffer':
-      return snapshotOffer(state, message);
+      return onSnapshotOffer(state, message);
     case 'snapshotChunk':
-      return snapshotChunk(state, message);
+      return onSnapshotChunk(state, message);
     case 'snapshotReply':
-      return snapshotReply(state, message);
+      return onSnapshotReply(state, message);
     case 'timeoutNow':
-      return timeoutNow(state, message);
+      return onTimeoutNow(state, message);
     case 'readIndexRequest':
-      return readIndexRequest(state, message);
+      return onReadIndexRequest(state, message);
     case 'readIndexReply':
-      return readIndexReply(state, message);
+      return onReadIndexReply(state, message);
   }
 }
 
@@ -66,7 +66,7 @@ function dispatch(state: ReplicaState, message: Message): void {
  * a replica with a higher term could never rejoin: it ignores that leader, and the other voters
  * refuse its pre-votes while they have a leader.
  */
-function receiveOld(state: ReplicaState, message: Message): void {
+function answerStaleTerm(state: ReplicaState, message: Message): void {
   const { from: to } = message;
   const { term } = state;
   if (isFromLeader(message)) {

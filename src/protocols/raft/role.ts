@@ -22,7 +22,7 @@ export function becomeFollower(
     state.peers.clear();
     state.uncommittedBytes = 0;
     // Forget when a leader was last heard from, so that we can vote for a successor at once.
-    state.heardUs = Number.NEGATIVE_INFINITY;
+    state.lastContactUs = Number.NEGATIVE_INFINITY;
     state.emit({ type: 'cancelTimer', id: 'heartbeat' });
     releasePinned(state);
   }

@@ -7,7 +7,7 @@ import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
 import { decodeSessionCommand, getU64, putU64 } from '../consensus/sessions/command.ts';
 import {
-  joined,
+  concatBytes,
   type SessionLimits,
   type SessionResult,
   SessionTable,
@@ -97,7 +97,7 @@ export class SessionMachine {
    * are included so that a retried command is still recognized after a restore.
    */
   encode(): Uint8Array {
-    return joined(this.encodeInParts());
+    return concatBytes(this.encodeInParts());
   }
 
   encodeInParts(): readonly Uint8Array[] {

@@ -8,7 +8,7 @@ export function start(state: ReplicaState): void {
   state.isStarted = true;
   // Act as if we had just heard from a leader, and so refuse votes for one election timeout. A
   // leader's read lease may rely on a heartbeat that we acknowledged just before the crash.
-  if (state.term > 0) state.heardUs = state.nowUs;
+  if (state.term > 0) state.lastContactUs = state.nowUs;
   state.drawElectionTimeout();
   handToStateMachine(state);
   const { partial } = state;

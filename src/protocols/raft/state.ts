@@ -103,15 +103,15 @@ export class ReplicaState {
    * The last index passed to the state machine. `applying` lists the batches that are not applied
    * yet.
    */
-  handed: LogIndex;
+  dispatchedIndex: LogIndex;
   readonly applying: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
   // The latest snapshot, and those being read, taken or received.
   snapshot: Snapshot;
   /** Older snapshots that a transfer or the state machine is still reading. */
-  readonly pinned: Snapshot[] = [];
-  takingSnapshotAt: LogIndex | null = null;
+  readonly pinnedSnapshots: Snapshot[] = [];
+  pendingSnapshotIndex: LogIndex | null = null;
   partial: PartialSnapshot | null;
 
   // State that only a follower uses.
@@ -130,7 +130,7 @@ export class ReplicaState {
    * When this replica last heard from a leader, or restarted. It refuses to vote for other
    * candidates for one election timeout after this. During a rest it is the rest's end.
    */
-  heardUs: number = Number.NEGATIVE_INFINITY;
+  lastContactUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
   electionDeadlineUs = 0;
   #electionTimerAtUs: number | null = null;
@@ -141,12 +141,12 @@ export class ReplicaState {
   transfer: Transfer | null = null;
   leaseRevoked = false;
   /** When this leader last had anything to do but heartbeats. */
-  workedUs = 0;
+  lastActivityUs = 0;
   /** When the next heartbeat is due, while this leader rests. */
-  restEndUs: number | null = null;
+  quiescenceEndUs: number | null = null;
   readonly reads: ReadQueue;
 
-  #others: Effect[] = [];
+  #otherEffects: Effect[] = [];
   /** This step's outgoing messages, and what must be durable before each is sent. */
   #outbox: Message[] = [];
   readonly #durabilities: Durability[] = [];
@@ -172,14 +172,14 @@ export class ReplicaState {
     this.term = Math.max(hardState.term, this.log.lastTerm);
     this.vote = this.term === hardState.term ? hardState.vote : null;
     this.configurations = new ConfigurationHistory(snapshot.index, snapshot.configuration);
-    this.configurations.take(restored.entries);
-    const known = Math.max(hardState.commit, snapshot.index, restored.appliedIndex);
+    this.configurations.recordEntries(restored.entries);
+    const knownCommitIndex = Math.max(hardState.commit, snapshot.index, restored.appliedIndex);
     // The log may end before the stored commit index, if its tail was corrupt.
-    this.commit = Math.min(known, this.log.lastIndex);
+    this.commit = Math.min(knownCommitIndex, this.log.lastIndex);
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
     assert(restored.appliedIndex <= this.commit, 'only committed entries were applied');
     this.applied = restored.appliedIndex;
-    this.handed = restored.appliedIndex;
+    this.dispatchedIndex = restored.appliedIndex;
     this.snapshot = snapshot;
     const { lastIndex: index, lastTerm } = this.log;
     this.lostEnd = lostEndOf(restored, this.term, { index, term: lastTerm });
@@ -210,7 +210,7 @@ export class ReplicaState {
   }
 
   emit(effect: Effect): void {
-    this.#others.push(effect);
+    this.#otherEffects.push(effect);
   }
 
   send(message: Message, durability: Durability): void {
@@ -223,14 +223,14 @@ export class ReplicaState {
     const first = entries[0];
     if (first === undefined) return;
     this.log.append(entries);
-    this.disk.appended(first.index);
-    if (this.configurations.take(entries)) this.announceConfiguration();
+    this.disk.onAppended(first.index);
+    if (this.configurations.recordEntries(entries)) this.announceConfiguration();
   }
 
   truncate(index: LogIndex): void {
     assert(index > this.commit, 'committed entries are never truncated');
     this.log.truncate(index);
-    this.disk.truncated(index);
+    this.disk.onTruncated(index);
     if (this.configurations.truncate(index)) this.announceConfiguration();
   }
 
@@ -243,7 +243,7 @@ export class ReplicaState {
     assert(term > this.term || (term === this.term && this.vote === null), 'a vote is given once');
     this.term = term;
     this.vote = vote;
-    this.disk.termChanged();
+    this.disk.markTermDirty();
   }
 
   changeRole(role: Role, leader: ReplicaId | null, reason: string): void {
@@ -281,7 +281,7 @@ export class ReplicaState {
   begin(nowUs: number): void {
     assert(Number.isSafeInteger(nowUs) && nowUs >= this.nowUs, 'time is a monotonic integer');
     assert(
-      this.#others.length === 0 && this.#outbox.length === 0,
+      this.#otherEffects.length === 0 && this.#outbox.length === 0,
       'the previous step left no effects behind',
     );
     this.nowUs = nowUs;
@@ -289,10 +289,10 @@ export class ReplicaState {
 
   /** Returns the step's effects: disk writes first, then messages, then the rest. */
   finish(): readonly Effect[] {
-    const others = this.#others;
-    const owesNothing = !this.disk.owes && this.#outbox.length === 0;
+    const others = this.#otherEffects;
+    const owesNothing = !this.disk.hasPendingWrites && this.#outbox.length === 0;
     if (owesNothing && others.length === 0) return NO_EFFECTS;
-    this.#others = [];
+    this.#otherEffects = [];
     if (owesNothing) return others;
     const effects: Effect[] = [];
     this.disk.flush(this, effects);
@@ -310,7 +310,7 @@ export class ReplicaState {
     this.halted = reason;
     this.role = 'follower';
     this.leader = null;
-    this.#others = [];
+    this.#otherEffects = [];
     this.#outbox = [];
     this.#durabilities.length = 0;
     return [{ type: 'halted', reason }];

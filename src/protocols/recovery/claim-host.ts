@@ -3,7 +3,7 @@
  * names that host, so a VM that has failed over meanwhile is left alone.
  */
 import type { DwcpError, Outcome } from '../../util/errors.ts';
-import { undecidedCopy } from '../migration/source/claimed-copy.ts';
+import { undecidedCopyError } from '../migration/source/claimed-copy.ts';
 
 export interface ClaimHostStep {
   readonly type: 'claim' | 'start';
@@ -35,7 +35,7 @@ export function* claimHost(
     const claimed = yield { type: 'claim', vm };
     const off = { vm, isClaimed: claimed.ok, host: null, error: null };
     if (!claimed.ok) onVm({ ...off, error: claimed.error });
-    else if (claimed.value.isCopyUndecided) onVm({ ...off, error: undecidedCopy(vm) });
+    else if (claimed.value.isCopyUndecided) onVm({ ...off, error: undecidedCopyError(vm) });
     else if (claimed.value.resumed) onVm({ ...off, host: self });
     else {
       const started = yield { type: 'start', vm };

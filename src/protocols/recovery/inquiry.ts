@@ -25,38 +25,38 @@ export type InquiryEffect =
 type Phase = 'asking' | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = { asking: ['ended'], ended: [] };
-const AGAIN_US = 500_000;
+const RETRY_INTERVAL_US = 500_000;
 /** A host whose agent has just started needs this long to link with its peers. */
-const SHORTEST_US = 3_000_000;
+const DURATION_MIN_US = 3_000_000;
 /** Longer than it takes to detect a dead link in any link mode. */
-const LONGEST_US = 20_000_000;
+const DURATION_MAX_US = 20_000_000;
 
 export class Inquiry {
-  readonly #known: InquiryKnowledge;
+  readonly #knowledge: InquiryKnowledge;
   readonly #beganUs: number;
   readonly #phases = new Phases<Phase>('the inquiry of a recovery', TRANSITIONS, 'asking');
   readonly #answers = new Map<string, Survivor>();
 
-  constructor(known: InquiryKnowledge, nowUs: number) {
-    this.#known = known;
+  constructor(knowledge: InquiryKnowledge, nowUs: number) {
+    this.#knowledge = knowledge;
     this.#beganUs = nowUs;
   }
 
   step(input: InquiryInput): readonly InquiryEffect[] {
     if (this.#phases.is('ended')) return [];
-    const peers = this.#known.peers();
+    const peers = this.#knowledge.peers();
     if (input.type === 'answered') {
       const { survivor } = input;
       if (peers.includes(survivor.host)) this.#answers.set(survivor.host, survivor);
       return [];
     }
-    const reachable = peers.filter(this.#known.mayAnswer);
+    const reachable = peers.filter(this.#knowledge.mayAnswer);
     const silent = reachable.filter((peer) => !this.#answers.has(peer));
     const ageUs = input.nowUs - this.#beganUs;
-    if (ageUs < (silent.length > 0 ? LONGEST_US : SHORTEST_US)) {
+    if (ageUs < (silent.length > 0 ? DURATION_MAX_US : DURATION_MIN_US)) {
       // Hosts that have answered are asked again, so that no answer is old at the end.
       const asks = reachable.map((peer) => ({ type: 'ask', peer }) as const);
-      return [...asks, { type: 'lookAgain', atUs: input.nowUs + AGAIN_US }];
+      return [...asks, { type: 'lookAgain', atUs: input.nowUs + RETRY_INTERVAL_US }];
     }
     this.#phases.enter('ended');
     if (silent.length > 0) return [{ type: 'giveUp', silent }];

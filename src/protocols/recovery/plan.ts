@@ -24,12 +24,12 @@ import type { SurvivingCopy, Survivor } from './survivors.ts';
 const EPOCH_GAP = 1_000_000;
 const NEW_VOTERS_MAX = 3;
 
-export interface RecoveryTerms {
+export interface RecoveryParameters {
   readonly identity: string;
   readonly why: string;
   readonly atMs: number;
   /** Returns the definition marked as unconfirmed, or null if the VM has no disk to doubt. */
-  readonly doubt: (definition: string) => string | null;
+  readonly markUnconfirmed: (definition: string) => string | null;
 }
 
 interface Copy extends SurvivingCopy {
@@ -40,41 +40,53 @@ interface Copy extends SurvivingCopy {
 export function recover(
   machine: OwnershipMachine,
   answered: readonly Survivor[],
-  terms: RecoveryTerms,
+  parameters: RecoveryParameters,
 ): Omit<RecoveryReport, 'isDryRun' | 'lastIndex'> {
   const survivors = answered.filter((each) => isMember(each, machine));
   const names = survivors.map(({ host }) => host).sort();
-  const left = machine.hosts.voters().filter((host) => names.includes(host));
-  const voters = left.length > 0 ? left : names.slice(0, NEW_VOTERS_MAX);
+  const remainingVoters = machine.hosts.voters().filter((host) => names.includes(host));
+  const voters = remainingVoters.length > 0 ? remainingVoters : names.slice(0, NEW_VOTERS_MAX);
   const absent = machine.hosts.list().filter(({ host }) => !names.includes(host));
   const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
   const epochs = [...machine.list(), ...copies].map((each) => each.epoch);
-  const epoch = epochs.reduce((a, b) => Math.max(a, b), machine.highestEpochGone) + EPOCH_GAP;
+  const epoch = epochs.reduce((a, b) => Math.max(a, b), machine.highestRetiredEpoch) + EPOCH_GAP;
   const vms: RecoveredVm[] = [];
   const entries: VmOwnership[] = [];
   for (const vm of allVms(machine, copies)) {
     const before = machine.get(vm);
-    const own = copies.filter((copy) => copy.vm === vm);
-    const fate = fateOf(vm, machine, own, survivors);
+    const vmCopies = copies.filter((copy) => copy.vm === vm);
+    const recoveredVm = recoveredVmOf(vm, machine, vmCopies, survivors);
     const definition = machine.documents.byKey.get(DEFINITION_PREFIX + vm)?.text;
-    const doubted = fate.state === 'running' || !definition ? null : terms.doubt(definition);
-    if (doubted !== null) machine.documents.overwrite(DEFINITION_PREFIX + vm, doubted);
-    const wasMovingTo = before?.migration?.to ?? null;
-    vms.push({ vm, ...fate, needsConfirmation: doubted !== null, wasMovingTo });
-    const { owner, state } = fate;
+    const markedDefinition =
+      recoveredVm.state === 'running' || !definition
+        ? null
+        : parameters.markUnconfirmed(definition);
+    if (markedDefinition !== null)
+      machine.documents.overwrite(DEFINITION_PREFIX + vm, markedDefinition);
+    const previousMigrationTarget = before?.migration?.to ?? null;
+    vms.push({
+      vm,
+      ...recoveredVm,
+      needsConfirmation: markedDefinition !== null,
+      wasMovingTo: previousMigrationTarget,
+    });
+    const { owner, state } = recoveredVm;
     if (owner === null) continue;
     // The lost commit may have copied its disks, and the VM may end before its host says so.
     const { lastEpoch = Infinity } = machine.histories.get(vm) ?? {};
-    if (state === 'running' && own.some((copy) => copy.host === owner && copy.epoch > lastEpoch)) {
+    if (
+      state === 'running' &&
+      vmCopies.some((copy) => copy.host === owner && copy.epoch > lastEpoch)
+    ) {
       machine.histories.awaitReport(vm, owner);
     }
     // A source offers its frozen copy to the operator only if the entry names the recovery.
-    const hasOutdatedCopy = state === 'unknown' && own.some(({ host }) => host === owner);
+    const hasOutdatedCopy = state === 'unknown' && vmCopies.some(({ host }) => host === owner);
     const operator = hasOutdatedCopy ? 'outdated copy' : RECOVERY_OPERATOR;
     const by = { type: 'claimed', operator, from: before?.owner ?? owner } as const;
     entries.push({ vm, owner, epoch, by, migration: null });
   }
-  const { identity } = terms;
+  const { identity } = parameters;
   const formerIdentity = machine.upgrade.identity ?? '';
   const former = [...recoveryOf(machine).formerIdentities, formerIdentity];
   const record = {
@@ -86,10 +98,10 @@ export function recover(
   machine.leases.renumber();
   machine.replaceOwners(entries, epoch);
   machine.hosts.keepVoters(voters);
-  machine.charter.force(terms.atMs, terms.why);
-  machine.upgrade.rename(identity);
-  const gone = absent.map(({ host }) => host);
-  return { identity, formerIdentity, survivors: names, voters, absent: gone, vms };
+  machine.eraVoting.forceNextEra(parameters.atMs, parameters.why);
+  machine.upgrade.replaceIdentity(identity);
+  const absentHosts = absent.map(({ host }) => host);
+  return { identity, formerIdentity, survivors: names, voters, absent: absentHosts, vms };
 }
 
 function allVms(machine: OwnershipMachine, copies: readonly Copy[]): readonly string[] {
@@ -99,7 +111,7 @@ function allVms(machine: OwnershipMachine, copies: readonly Copy[]): readonly st
   return [...new Set([...defined, ...[...machine.list(), ...copies].map(({ vm }) => vm)])].sort();
 }
 
-function fateOf(
+function recoveredVmOf(
   vm: string,
   machine: OwnershipMachine,
   copies: readonly Copy[],

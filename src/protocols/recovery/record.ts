@@ -21,11 +21,11 @@ export const FORMER_IDENTITIES_MAX = 16;
 /** The operator that a recovery names in a VM's entry. No certificate has a name with a space. */
 export const RECOVERY_OPERATOR = 'group recover';
 
-const NEVER: RecoveryRecord = { formerIdentities: [], absent: [] };
+const NO_RECOVERY: RecoveryRecord = { formerIdentities: [], absent: [] };
 
 export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): RecoveryRecord {
   const text = documents.byKey.get(RECOVERY_KEY)?.text;
-  if (text === undefined) return NEVER;
+  if (text === undefined) return NO_RECOVERY;
   try {
     const { formerIdentities, absent } = JSON.parse(text) as RecoveryRecord;
     return {
@@ -33,7 +33,7 @@ export function recoveryOf({ documents }: Pick<OwnershipMachine, 'documents'>): 
       absent: absent.map(({ host, number }) => ({ host, number })),
     };
   } catch {
-    return NEVER;
+    return NO_RECOVERY;
   }
 }
 

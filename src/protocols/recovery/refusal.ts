@@ -13,21 +13,22 @@ export function isMember({ host, directoryId }: Survivor, last: OwnershipMachine
 
 /** `last` is the state at the end of the log of `own`. */
 export function refusalToRecover(
-  own: Survivor,
+  localSurvivor: Survivor,
   peers: readonly Survivor[],
   last: OwnershipMachine,
 ): DwcpError | null {
-  const all = [own, ...peers];
+  const all = [localSurvivor, ...peers];
   const leader = all.find((each) => each.leader !== null)?.leader ?? null;
   if (leader !== null) return hasQuorum(`"${leader}" leads it`);
-  if (peers.some(({ isRecovering }) => isRecovering)) return recovering();
-  const ahead = peers.find((peer) => isAhead(peer, own));
+  if (peers.some(({ isRecovering }) => isRecovering)) return recoveryInProgressError();
+  const ahead = peers.find((peer) => isAhead(peer, localSurvivor));
   if (ahead !== undefined) {
-    const what = `"${ahead.host}" has more of the cluster's log than "${own.host}"`;
-    return refused(what, `Run on ${ahead.host}: ${COMMAND}`);
+    const what = `"${ahead.host}" has more of the cluster's log than "${localSurvivor.host}"`;
+    return cannotRecoverError(what, `Run on ${ahead.host}: ${COMMAND}`);
   }
-  const hasLog = own.lastIndex > 0 || own.lastTerm > 0;
-  if (!hasLog || !last.isUpgraded || !isMember(own, last)) return noState(own.host);
+  const hasLog = localSurvivor.lastIndex > 0 || localSurvivor.lastTerm > 0;
+  if (!hasLog || !last.isUpgraded || !isMember(localSurvivor, last))
+    return noUsableLogError(localSurvivor.host);
   const voters = last.hosts.voters();
   const present = all.filter((each) => voters.includes(each.host) && isMember(each, last));
   if (2 * present.length > voters.length) {
@@ -38,21 +39,21 @@ export function refusalToRecover(
   for (const peer of peers) {
     const alive = peer.linked.find(isAbsent);
     if (alive === undefined) continue;
-    const what = `"${alive}" is not off: it is connected to "${peer.host}", though not to "${own.host}"`;
-    return refused(what, `Fix the network or power ${alive} off, then run: ${COMMAND}`);
+    const what = `"${alive}" is not off: it is connected to "${peer.host}", though not to "${localSurvivor.host}"`;
+    return cannotRecoverError(what, `Fix the network or power ${alive} off, then run: ${COMMAND}`);
   }
   return null;
 }
 
 /** Raft's comparison of two logs, except that what a host has applied is certainly committed. */
-function isAhead(peer: Survivor, own: Survivor): boolean {
-  if (peer.era !== own.era) return peer.era > own.era;
-  if (peer.appliedIndex > own.lastIndex) return true;
-  if (own.appliedIndex > peer.lastIndex) return false;
-  return (peer.lastTerm - own.lastTerm || peer.lastIndex - own.lastIndex) > 0;
+function isAhead(peer: Survivor, localSurvivor: Survivor): boolean {
+  if (peer.era !== localSurvivor.era) return peer.era > localSurvivor.era;
+  if (peer.appliedIndex > localSurvivor.lastIndex) return true;
+  if (localSurvivor.appliedIndex > peer.lastIndex) return false;
+  return (peer.lastTerm - localSurvivor.lastTerm || peer.lastIndex - localSurvivor.lastIndex) > 0;
 }
 
-export function underPbft(): DwcpError {
+export function pbftUnsupportedError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'cannot recover the cluster: it runs pbft, which trusts no single host',
@@ -62,31 +63,34 @@ export function underPbft(): DwcpError {
   );
 }
 
-export function recovering(): DwcpError {
-  return refused('another recovery is in progress', 'Wait for it, then check: dwcp status');
+export function recoveryInProgressError(): DwcpError {
+  return cannotRecoverError(
+    'another recovery is in progress',
+    'Wait for it, then check: dwcp status',
+  );
 }
 
-export function silent(hosts: readonly string[]): DwcpError {
-  return refused(
+export function unresponsiveHostsError(hosts: readonly string[]): DwcpError {
+  return cannotRecoverError(
     `${hosts.join(', ')} is connected but does not answer: it may hang, or run an older release`,
     `Upgrade or restart that agent, or power its host off. Then run: ${COMMAND}`,
   );
 }
 
 function hasQuorum(why: string): DwcpError {
-  return refused(
+  return cannotRecoverError(
     `it has a quorum: ${why}`,
     'To take the VMs of a dead host: dwcp host claim HOST --host-is-fenced. If voters have only just failed, wait a minute and check "dwcp status".',
   );
 }
 
-function noState(host: string): DwcpError {
-  return refused(
+function noUsableLogError(host: string): DwcpError {
+  return cannotRecoverError(
     `"${host}" has no usable copy of its log`,
     'Run the command on a surviving voter of a cluster whose hosts were all upgraded. If there is none, set up a new cluster and run: dwcp restore FILE',
   );
 }
 
-function refused(why: string, hint: string): DwcpError {
+function cannotRecoverError(why: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_CONFIG', `cannot recover the cluster: ${why}`, { hint });
 }

@@ -9,16 +9,16 @@ import { readJson } from '../../util/input/json.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 
-export type Doubt = 'restored' | 'recovered';
+export type UnconfirmedReason = 'restored' | 'recovered';
 
-interface Marked {
-  readonly unconfirmed?: Doubt;
+interface MarkedDefinition {
+  readonly unconfirmed?: UnconfirmedReason;
   readonly spec?: { kind?: string; sharedDisks?: unknown[]; localDisks?: unknown[] };
 }
 
 /** Marks a definition after a recovery. Null if the VM has no writable disk that could have moved. */
-export function doubted(text: string): string | null {
-  const definition = readJson(text) as Marked | null | undefined;
+export function markAsUnconfirmed(text: string): string | null {
+  const definition = readJson(text) as MarkedDefinition | null | undefined;
   const { kind = 'memory', sharedDisks, localDisks } = definition?.spec ?? {};
   const isDiskless = kind === 'qemu' && !sharedDisks?.length && !localDisks?.length;
   if (kind === 'memory' || isDiskless) return null;
@@ -30,10 +30,10 @@ export function refusalOfUnconfirmed(vm: string, log: OwnershipMachine): DwcpErr
   const text = log.documents.byKey.get(DEFINITION_PREFIX + vm)?.text ?? '';
   // Nearly every definition is spared the parsing.
   if (!text.includes('"unconfirmed"')) return null;
-  const doubt = (readJson(text) as Marked | null | undefined)?.unconfirmed;
-  if (doubt === undefined) return null;
+  const unconfirmedReason = (readJson(text) as MarkedDefinition | null | undefined)?.unconfirmed;
+  if (unconfirmedReason === undefined) return null;
   const why =
-    doubt === 'restored'
+    unconfirmedReason === 'restored'
       ? 'was restored from a backup: it may still run elsewhere, and its disks may have moved since'
       : 'did not run on a surviving host when the cluster was recovered: its disks may have moved in a change that was lost';
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" ${why}`, {

@@ -20,7 +20,9 @@ const OPENING_PING = 1;
  * Returns a function that feeds pieces of a stream to `reader`. It returns the reader's result
  * once, and null otherwise.
  */
-export function follow<Result>(reader: Reader<Result>): (piece: Uint8Array) => Result | null {
+export function createStreamParser<Result>(
+  reader: Reader<Result>,
+): (piece: Uint8Array) => Result | null {
   let step = reader.next();
   return (piece) => {
     if (step.done) return null;
@@ -38,10 +40,10 @@ export function follow<Result>(reader: Reader<Result>): (piece: Uint8Array) => R
  */
 export function* stageAfterHandshake(): Reader<Stage> {
   if (!(yield* matches(GREETING))) return 'stream';
-  yield* bigEndian(2);
+  yield* readBigEndian(2);
   while (yield* matches(REPLY_MAGIC)) {
-    const [option, type] = [yield* bigEndian(4), yield* bigEndian(4)];
-    for (let left = yield* bigEndian(4); left > 0; left -= 1) yield;
+    const [option, type] = [yield* readBigEndian(4), yield* readBigEndian(4)];
+    for (let remaining = yield* readBigEndian(4); remaining > 0; remaining -= 1) yield;
     if (type === REPLY_ACK && option === OPTION_GO) return 'disk';
     if (type === REPLY_ACK && option === OPTION_STARTTLS) break;
   }
@@ -54,12 +56,12 @@ export function* stageAfterHandshake(): Reader<Stage> {
  * resumes its VM. Returns false at any message that plain pre-copy does not use: in post-copy the
  * VM has already left the source, so a refusal would lose it.
  */
-export function* reachesCommit(): Reader<boolean> {
+export function* parseUntilSuccess(): Reader<boolean> {
   for (;;) {
-    const [type, bytes] = [yield* bigEndian(2), yield* bigEndian(2)];
+    const [type, bytes] = [yield* readBigEndian(2), yield* readBigEndian(2)];
     if (type === SWITCHOVER_ACK && bytes === 0) continue;
     if (bytes !== 4) return false;
-    const value = yield* bigEndian(bytes);
+    const value = yield* readBigEndian(bytes);
     if (type !== PONG || value !== OPENING_PING) return type === SHUT && value === 0;
   }
 }
@@ -69,7 +71,7 @@ function* matches(bytes: Iterable<number>): Reader<boolean> {
   return true;
 }
 
-function* bigEndian(bytes: number): Reader<number> {
+function* readBigEndian(bytes: number): Reader<number> {
   let value = 0;
   for (let at = 0; at < bytes; at += 1) value = value * 256 + (yield);
   return value;

@@ -10,12 +10,12 @@
  * copy.
  */
 import type { Stage } from '../../ports/local-sockets.ts';
-import type { Carried, RelayEffect, RelayInput, RelayMessage, Route } from './types.ts';
+import type { ConnectionRef, RelayEffect, RelayInput, RelayMessage, Route } from './types.ts';
 
 /** The limit on connections, across all peers. */
 export const CONNECTIONS_MAX = 256;
 
-interface Connection extends Carried, Route {
+interface Connection extends ConnectionRef, Route {
   readonly isOurs: boolean;
   state: 'opening' | 'dialling' | 'open';
   sentAll: boolean;
@@ -39,21 +39,21 @@ export class RelayCore {
   step(input: RelayInput): readonly RelayEffect[] {
     switch (input.type) {
       case 'linkUp':
-        return this.#linkUp(input.peer, input.peerRestarted);
+        return this.#onLinkUp(input.peer, input.peerRestarted);
       case 'linkDown':
         return this.#links.delete(input.peer) ? [{ type: 'timeCut', peer: input.peer }] : [];
       case 'heard':
-        return this.#heard(input.peer, input.message);
+        return this.#onMessage(input.peer, input.message);
       case 'accepted':
-        return this.#accepted(input);
+        return this.#onLocalAccept(input);
       case 'dialled':
-        return this.#dialled(input, input.error);
+        return this.#onDialResult(input, input.error);
       case 'sentAll':
-        return this.#sentAll(input);
+        return this.#onSentAll(input);
       case 'broke':
         return this.#end(input, input.reason, true);
       case 'handshakeDue':
-        if (!this.#holdsGuest(input, input.stages)) return [];
+        if (!this.#mayKeepVmPaused(input, input.stages)) return [];
         return this.#end(input, `the program on ${input.peer} did not answer in time`, true);
       case 'cutDue':
         if (this.#links.has(input.peer)) return [];
@@ -70,38 +70,43 @@ export class RelayCore {
    * of a disk copy ends. A connection without any data may be such a handshake too, because an NBD
    * client sends nothing until the server greets it.
    */
-  #holdsGuest(carried: Carried, stages: ReadonlyMap<string, Stage>): boolean {
-    const stage = stages.get(keyOf(carried));
+  #mayKeepVmPaused(connectionRef: ConnectionRef, stages: ReadonlyMap<string, Stage>): boolean {
+    const stage = stages.get(keyOf(connectionRef));
     if (stage !== 'silent') return stage === 'handshake';
     // A silent connection is harmless if another one to the same address already carries the
     // migration stream. It is then post-copy's second channel, which is idle until a page fault.
-    const target = this.#connections.get(keyOf(carried))?.target;
-    return !this.#with(carried.peer).some(
+    const target = this.#connections.get(keyOf(connectionRef))?.target;
+    return !this.#connectionsWith(connectionRef.peer).some(
       (other) => other.isOurs && other.target === target && stages.get(keyOf(other)) === 'stream',
     );
   }
 
-  #linkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
+  #onLinkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
     this.#links.add(peer);
     if (peerRestarted) return this.#endAll(peer, `the relay on ${peer} was restarted`);
-    const held = this.#with(peer);
-    const effects: RelayEffect[] = [say(peer, { type: 'held', connections: held.map(numberOf) })];
-    for (const { connection, state, target, isEncoded, sentAll } of held) {
+    const liveConnections = this.#connectionsWith(peer);
+    const effects: RelayEffect[] = [
+      sendToPeer(peer, { type: 'held', connections: liveConnections.map(numberOf) }),
+    ];
+    for (const { connection, state, target, isEncoded, sentAll } of liveConnections) {
       // Resend the messages that may have been lost in the outage.
       if (state === 'opening')
-        effects.push(say(peer, { type: 'open', connection, target, isEncoded }));
-      if (state === 'open' && sentAll) effects.push(say(peer, { type: 'ended', connection }));
+        effects.push(sendToPeer(peer, { type: 'open', connection, target, isEncoded }));
+      if (state === 'open' && sentAll)
+        effects.push(sendToPeer(peer, { type: 'ended', connection }));
     }
     return effects;
   }
 
-  #heard(peer: string, message: RelayMessage): readonly RelayEffect[] {
+  #onMessage(peer: string, message: RelayMessage): readonly RelayEffect[] {
     if (message.type === 'held') return this.#reconcile(peer, new Set(message.connections));
-    const carried = { peer, connection: message.connection };
-    const known = this.#connections.get(keyOf(carried));
+    const connectionRef = { peer, connection: message.connection };
+    const known = this.#connections.get(keyOf(connectionRef));
     switch (message.type) {
       case 'open':
-        return known === undefined ? this.#asked(carried, message) : this.#again(known);
+        return known === undefined
+          ? this.#onOpenRequest(connectionRef, message)
+          : this.#repeatOpenReply(known);
       case 'opened':
         if (known?.state !== 'opening' || !known.isOurs) return [];
         if (message.isEncoded !== known.isEncoded) {
@@ -112,96 +117,100 @@ export class RelayCore {
           );
         }
         known.state = 'open';
-        return [{ type: 'send', ...carried }];
+        return [{ type: 'send', ...connectionRef }];
       case 'ended':
         if (known === undefined) return [];
         known.peerSentAll = true;
-        return this.#settled(known);
+        return this.#closeIfBothDone(known);
       case 'closed':
-        return this.#end(carried, message.reason, false);
+        return this.#end(connectionRef, message.reason, false);
     }
   }
 
-  #accepted({ peer, connection, target, isEncoded }: Carried & Route): RelayEffect[] {
-    const carried = { peer, connection };
-    const refuse = (reason: string): RelayEffect[] => [{ type: 'close', ...carried, reason }];
-    if (!this.#links.has(peer) && this.#with(peer).length === 0)
+  #onLocalAccept({ peer, connection, target, isEncoded }: ConnectionRef & Route): RelayEffect[] {
+    const connectionRef = { peer, connection };
+    const refuse = (reason: string): RelayEffect[] => [{ type: 'close', ...connectionRef, reason }];
+    if (!this.#links.has(peer) && this.#connectionsWith(peer).length === 0)
       return refuse(`no link to ${peer}`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...carried, isOurs: true, state: 'opening', target, isEncoded });
+    this.#add({ ...connectionRef, isOurs: true, state: 'opening', target, isEncoded });
     // Set up the receiver first, so that it is ready before the peer can send anything.
     return [
-      { type: 'receive', ...carried, isEncoded },
-      say(peer, { type: 'open', connection, target, isEncoded }),
+      { type: 'receive', ...connectionRef, isEncoded },
+      sendToPeer(peer, { type: 'open', connection, target, isEncoded }),
     ];
   }
 
-  #asked(carried: Carried, { target, isEncoded }: Route): RelayEffect[] {
+  #onOpenRequest(connectionRef: ConnectionRef, { target, isEncoded }: Route): RelayEffect[] {
     const refuse = (reason: string): RelayEffect[] => [
-      say(carried.peer, { type: 'closed', connection: carried.connection, reason }),
+      sendToPeer(connectionRef.peer, {
+        type: 'closed',
+        connection: connectionRef.connection,
+        reason,
+      }),
     ];
     if (!this.#accepts(target))
       return refuse(`the peer's relay does not allow "${target}": add it to its --accept`);
     if (this.#connections.size >= CONNECTIONS_MAX) return refuse('too many connections');
-    this.#add({ ...carried, isOurs: false, state: 'dialling', target, isEncoded });
-    return [{ type: 'dial', ...carried, target }];
+    this.#add({ ...connectionRef, isOurs: false, state: 'dialling', target, isEncoded });
+    return [{ type: 'dial', ...connectionRef, target }];
   }
 
   /** A repeated `open` means that our reply was lost, so send it again. */
-  #again({ peer, connection, state, isOurs, isEncoded }: Connection): RelayEffect[] {
+  #repeatOpenReply({ peer, connection, state, isOurs, isEncoded }: Connection): RelayEffect[] {
     return state === 'open' && !isOurs
-      ? [say(peer, { type: 'opened', connection, isEncoded })]
+      ? [sendToPeer(peer, { type: 'opened', connection, isEncoded })]
       : [];
   }
 
-  #dialled(carried: Carried, error: string | null): RelayEffect[] {
-    const known = this.#connections.get(keyOf(carried));
-    const { peer, connection } = carried;
+  #onDialResult(connectionRef: ConnectionRef, error: string | null): RelayEffect[] {
+    const known = this.#connections.get(keyOf(connectionRef));
+    const { peer, connection } = connectionRef;
     if (known?.state !== 'dialling') return [{ type: 'close', peer, connection, reason: null }];
-    if (error !== null) return this.#end(carried, error, true);
+    if (error !== null) return this.#end(connectionRef, error, true);
     known.state = 'open';
     const { isEncoded } = known;
     return [
       { type: 'receive', peer, connection, isEncoded },
       { type: 'send', peer, connection },
-      say(peer, { type: 'opened', connection, isEncoded }),
+      sendToPeer(peer, { type: 'opened', connection, isEncoded }),
     ];
   }
 
-  #sentAll(carried: Carried): RelayEffect[] {
-    const known = this.#connections.get(keyOf(carried));
+  #onSentAll(connectionRef: ConnectionRef): RelayEffect[] {
+    const known = this.#connections.get(keyOf(connectionRef));
     if (known === undefined) return [];
     known.sentAll = true;
     const { peer, connection } = known;
-    return [say(peer, { type: 'ended', connection }), ...this.#settled(known)];
+    return [sendToPeer(peer, { type: 'ended', connection }), ...this.#closeIfBothDone(known)];
   }
 
-  #settled(known: Connection): RelayEffect[] {
+  #closeIfBothDone(known: Connection): RelayEffect[] {
     return known.sentAll && known.peerSentAll ? this.#end(known, null, false) : [];
   }
 
   /** After a reconnect, closes the connections that the peer no longer has. */
-  #reconcile(peer: string, held: ReadonlySet<number>): RelayEffect[] {
-    return this.#with(peer)
-      .filter(({ state, connection }) => state !== 'opening' && !held.has(connection))
+  #reconcile(peer: string, liveConnections: ReadonlySet<number>): RelayEffect[] {
+    return this.#connectionsWith(peer)
+      .filter(({ state, connection }) => state !== 'opening' && !liveConnections.has(connection))
       .flatMap((known) =>
         this.#end(known, known.sentAll ? null : `${peer} dropped the connection`, false),
       );
   }
 
-  #with(peer: string): Connection[] {
+  #connectionsWith(peer: string): Connection[] {
     return [...this.#connections.values()].filter((known) => known.peer === peer);
   }
 
   #endAll(peer: string, reason: string): RelayEffect[] {
-    return this.#with(peer).flatMap((known) => this.#end(known, reason, false));
+    return this.#connectionsWith(peer).flatMap((known) => this.#end(known, reason, false));
   }
 
-  #end({ peer, connection }: Carried, reason: string | null, tell: boolean): RelayEffect[] {
-    const carried = { peer, connection };
-    if (!this.#connections.delete(keyOf(carried))) return [];
-    const told = say(peer, { type: 'closed', connection, reason: reason ?? '' });
-    return [{ type: 'close', ...carried, reason }, ...(tell ? [told] : [])];
+  #end({ peer, connection }: ConnectionRef, reason: string | null, tell: boolean): RelayEffect[] {
+    const connectionRef = { peer, connection };
+    if (!this.#connections.delete(keyOf(connectionRef))) return [];
+    const closeMessage = sendToPeer(peer, { type: 'closed', connection, reason: reason ?? '' });
+    return [{ type: 'close', ...connectionRef, reason }, ...(tell ? [closeMessage] : [])];
   }
 
   #add(connection: Omit<Connection, 'sentAll' | 'peerSentAll'>): void {
@@ -213,6 +222,10 @@ export class RelayCore {
   }
 }
 
-export const keyOf = ({ peer, connection }: Carried): string => `${peer}/${connection}`;
-const numberOf = ({ connection }: Carried): number => connection;
-const say = (peer: string, message: RelayMessage): RelayEffect => ({ type: 'say', peer, message });
+export const keyOf = ({ peer, connection }: ConnectionRef): string => `${peer}/${connection}`;
+const numberOf = ({ connection }: ConnectionRef): number => connection;
+const sendToPeer = (peer: string, message: RelayMessage): RelayEffect => ({
+  type: 'say',
+  peer,
+  message,
+});

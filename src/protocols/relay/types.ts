@@ -2,7 +2,7 @@
 import type { Stage } from '../../ports/local-sockets.ts';
 
 /** Identifies a relayed connection: the peer, and a random number chosen by the accepting relay. */
-export interface Carried {
+export interface ConnectionRef {
   readonly peer: string;
   readonly connection: number;
 }
@@ -27,14 +27,14 @@ export type RelayInput =
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'heard'; readonly peer: string; readonly message: RelayMessage }
   /** A local program connected to an address that is forwarded to `target` on `peer`. */
-  | ({ readonly type: 'accepted' } & Route & Carried)
+  | ({ readonly type: 'accepted' } & Route & ConnectionRef)
   /** The result of `dial`. A null `error` means success. */
-  | ({ readonly type: 'dialled'; readonly error: string | null } & Carried)
+  | ({ readonly type: 'dialled'; readonly error: string | null } & ConnectionRef)
   /** The peer has everything that the local side wrote, and the local side ended its stream. */
-  | ({ readonly type: 'sentAll' } & Carried)
-  | ({ readonly type: 'broke'; readonly reason: string } & Carried)
+  | ({ readonly type: 'sentAll' } & ConnectionRef)
+  | ({ readonly type: 'broke'; readonly reason: string } & ConnectionRef)
   /** A connection's handshake timeout expired. `stages` says how far each connection has got. */
-  | ({ readonly type: 'handshakeDue'; readonly stages: ReadonlyMap<string, Stage> } & Carried)
+  | ({ readonly type: 'handshakeDue'; readonly stages: ReadonlyMap<string, Stage> } & ConnectionRef)
   /** The link to `peer` went down a while ago, and the timer that `timeCut` started has expired. */
   | { readonly type: 'cutDue'; readonly peer: string }
   | { readonly type: 'stopping' };
@@ -42,10 +42,10 @@ export type RelayInput =
 export type RelayEffect =
   | { readonly type: 'say'; readonly peer: string; readonly message: RelayMessage }
   | { readonly type: 'timeCut'; readonly peer: string }
-  | ({ readonly type: 'dial'; readonly target: string } & Carried)
+  | ({ readonly type: 'dial'; readonly target: string } & ConnectionRef)
   /** Start writing data from the peer to the local socket. */
-  | ({ readonly type: 'receive'; readonly isEncoded: boolean } & Carried)
+  | ({ readonly type: 'receive'; readonly isEncoded: boolean } & ConnectionRef)
   /** Start sending data from the local socket to the peer. */
-  | ({ readonly type: 'send' } & Carried)
+  | ({ readonly type: 'send' } & ConnectionRef)
   /** `reason` is null if both sides closed cleanly. */
-  | ({ readonly type: 'close'; readonly reason: string | null } & Carried);
+  | ({ readonly type: 'close'; readonly reason: string | null } & ConnectionRef);

@@ -18,7 +18,7 @@ export function bucketOf(flag: Flag, host: string): number {
  * The bucket threshold that turns the flag on for `percent` of `hosts`. Below 100% it leaves at
  * least one host with the flag and one without, so that their migrations can be compared.
  */
-export function cutFor(flag: Flag, hosts: readonly string[], percent: number): number {
+export function bucketThresholdFor(flag: Flag, hosts: readonly string[], percent: number): number {
   if (percent === 100) return BUCKETS;
   const buckets = hosts.map((host) => bucketOf(flag, host)).sort((a, b) => a - b);
   const count = Math.min(hosts.length - 1, Math.ceil((hosts.length * percent) / 100));

@@ -4,8 +4,8 @@
  * continue.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { atStep, decided, isOpen, type Rollout } from './rollout.ts';
-import { judge } from './verdict.ts';
+import { advanceToStep, isOpen, type Rollout, withDecision } from './rollout.ts';
+import { evaluateStep } from './verdict.ts';
 
 /** The current state of a feature flag's roll-out, according to the replicated log. */
 export interface RolloutInput {
@@ -31,19 +31,25 @@ export class RolloutCore {
    * When this host first saw each flag's current roll-out revision. A step's waiting (soak) period
    * counts from then, because hosts share no clock. A restart can only lengthen the wait.
    */
-  readonly #seen = new Map<Flag, { readonly revision: number; readonly sinceUs: number }>();
+  readonly #firstSeenRevisions = new Map<
+    Flag,
+    { readonly revision: number; readonly sinceUs: number }
+  >();
 
   constructor(self: string) {
     this.#self = self;
   }
 
   step({ flag, revision, rollout, isJudge, nowUs }: RolloutInput): readonly RolloutEffect[] {
-    const seen = this.#seen.get(flag) ?? { revision: 0, sinceUs: nowUs };
-    if (seen.revision !== revision) {
-      this.#seen.set(flag, { revision, sinceUs: nowUs });
+    const seenRevision = this.#firstSeenRevisions.get(flag) ?? { revision: 0, sinceUs: nowUs };
+    if (seenRevision.revision !== revision) {
+      this.#firstSeenRevisions.set(flag, { revision, sinceUs: nowUs });
       return [{ type: 'audit' }];
     }
-    const next = isJudge && rollout !== null ? this.#judge(rollout, nowUs - seen.sinceUs) : null;
+    const next =
+      isJudge && rollout !== null
+        ? this.#nextRolloutState(rollout, nowUs - seenRevision.sinceUs)
+        : null;
     return next === null ? [] : [{ type: 'propose', rollout: next }];
   }
 
@@ -51,12 +57,12 @@ export class RolloutCore {
    * Returns the next state of a feature flag's roll-out, judged by the results of its migrations,
    * or null for no change. A paused roll-out does not advance, but can still be rolled back.
    */
-  #judge(rollout: Rollout, soakedUs: number): Rollout | null {
+  #nextRolloutState(rollout: Rollout, soakedUs: number): Rollout | null {
     if (!isOpen(rollout)) return null;
-    const { outcome, isUrgent, reason } = judge(rollout.moves, rollout.terms);
+    const { outcome, isUrgent, reason } = evaluateStep(rollout.moves, rollout.terms);
     const isDue = rollout.phase === 'soaking' && soakedUs >= rollout.terms.soakMs * 1000;
     if (!isDue && !isUrgent) return null;
-    if (outcome === 'good') return atStep(rollout, rollout.step + 1, this.#self, reason);
-    return decided(rollout, outcome === 'bad' ? 'rolledBack' : 'paused', this.#self, reason);
+    if (outcome === 'good') return advanceToStep(rollout, rollout.step + 1, this.#self, reason);
+    return withDecision(rollout, outcome === 'bad' ? 'rolledBack' : 'paused', this.#self, reason);
   }
 }

@@ -1,7 +1,7 @@
 /** Computes the value of a feature flag on one host. */
 import type { Flag, FlagRule, FlagValue } from '../../ports/rollout.ts';
 import { BUCKETS, bucketOf } from './buckets.ts';
-import { includes, type Rollout } from './rollout.ts';
+import { includesHost, type Rollout } from './rollout.ts';
 
 export function evaluate(
   flag: Flag,
@@ -12,7 +12,7 @@ export function evaluate(
   if (rule.enabled === false) return { value: false, reason: 'DISABLED' };
   if (rule.deny?.includes(host)) return { value: false, reason: 'TARGETING_MATCH' };
   if (rule.allow?.includes(host)) return { value: true, reason: 'TARGETING_MATCH' };
-  if (rollout !== null) return { value: includes(rollout, host), reason: 'SPLIT' };
+  if (rollout !== null) return { value: includesHost(rollout, host), reason: 'SPLIT' };
   if (rule.percent === undefined) return { value: true, reason: 'DEFAULT' };
   return { value: bucketOf(flag, host) < (rule.percent / 100) * BUCKETS, reason: 'SPLIT' };
 }

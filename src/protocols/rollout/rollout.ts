@@ -6,7 +6,7 @@ import type { Flag, RolloutDecision, RolloutPhase, RolloutTerms } from '../../po
 import { bucketOf } from './buckets.ts';
 
 /** The most migrations sampled with the flag on, and likewise with it off. */
-export const MOVES_MAX = 250;
+export const MIGRATIONS_MAX = 250;
 export const DECISIONS_MAX = 32;
 
 export interface Rollout {
@@ -22,10 +22,10 @@ export interface Rollout {
   readonly phase: RolloutPhase;
   readonly decisions: readonly RolloutDecision[];
   /** A sample of the migrations that ended during the roll-out's current step. */
-  readonly moves: readonly SeenMigration[];
+  readonly moves: readonly MigrationObservation[];
 }
 
-export interface SeenMigration {
+export interface MigrationObservation {
   readonly id: string;
   readonly isOn: boolean;
   /** The migration's duration per GiB of memory, or null if it failed. */
@@ -36,19 +36,19 @@ export function isOpen({ phase }: Rollout): boolean {
   return phase === 'soaking' || phase === 'paused';
 }
 
-function isTakenBack(rollout: Rollout): boolean {
+function isRolledBack(rollout: Rollout): boolean {
   return !isOpen(rollout) && rollout.phase !== 'completed';
 }
 
 export function percentOf(rollout: Rollout): number {
-  return isTakenBack(rollout) ? 0 : (rollout.terms.steps[rollout.step] ?? 0);
+  return isRolledBack(rollout) ? 0 : (rollout.terms.steps[rollout.step] ?? 0);
 }
 
-export function includes(rollout: Rollout, host: string): boolean {
-  return !isTakenBack(rollout) && bucketOf(rollout.flag, host) < (rollout.cuts[rollout.step] ?? 0);
+export function includesHost(rollout: Rollout, host: string): boolean {
+  return !isRolledBack(rollout) && bucketOf(rollout.flag, host) < (rollout.cuts[rollout.step] ?? 0);
 }
 
-export function decided(
+export function withDecision(
   rollout: Rollout,
   phase: RolloutPhase,
   by: string,
@@ -67,18 +67,19 @@ export function decided(
  * Moves the roll-out to `step`. The last step turns the flag on everywhere, which leaves no hosts
  * to compare with, so reaching it completes the roll-out.
  */
-export function atStep(rollout: Rollout, step: number, by: string, reason: string): Rollout {
+export function advanceToStep(rollout: Rollout, step: number, by: string, reason: string): Rollout {
   const phase = step === rollout.terms.steps.length - 1 ? 'completed' : 'soaking';
-  return decided({ ...rollout, step, moves: [] }, phase, by, reason);
+  return withDecision({ ...rollout, step, moves: [] }, phase, by, reason);
 }
 
 /**
- * Adds migration results to the roll-out, keeping at most `MOVES_MAX` each with the flag on and
+ * Adds migration results to the roll-out, keeping at most `MIGRATIONS_MAX` each with the flag on and
  * off. Ids are random, so keeping the lowest gives an unbiased sample that all hosts agree on.
  */
-export function withMoves(rollout: Rollout, more: readonly SeenMigration[]): Rollout {
-  const byId = new Map([...more, ...rollout.moves].map((move) => [move.id, move]));
+export function withMigrations(rollout: Rollout, more: readonly MigrationObservation[]): Rollout {
+  const byId = new Map([...more, ...rollout.moves].map((migration) => [migration.id, migration]));
   const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
-  const arm = (isOn: boolean) => sorted.filter((move) => move.isOn === isOn).slice(0, MOVES_MAX);
+  const arm = (isOn: boolean) =>
+    sorted.filter((migration) => migration.isOn === isOn).slice(0, MIGRATIONS_MAX);
   return { ...rollout, moves: [...arm(true), ...arm(false)] };
 }

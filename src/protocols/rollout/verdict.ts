@@ -4,17 +4,17 @@
  */
 import type { RolloutTerms } from '../../ports/rollout.ts';
 import { median } from '../../util/median.ts';
-import type { SeenMigration } from './rollout.ts';
+import type { MigrationObservation } from './rollout.ts';
 
 /** The z-score for a one-sided p of 0.05. */
-const LIKELY = 1.645;
+const Z_SIGNIFICANT = 1.645;
 /**
  * The z-score (p of about 1/4,000) at which a bad step is rolled back early. It is strict because
  * the test is repeated after every migration.
  */
-const CERTAIN = 3.5;
+const Z_EARLY_ROLLBACK = 3.5;
 /** The failure rate with the flag may exceed the rate without the flag by this much. */
-const FAILURES_TOLERATED = 0.01;
+const FAILURE_RATE_MARGIN = 0.01;
 
 export interface Verdict {
   readonly outcome: 'good' | 'bad' | 'unclear';
@@ -31,12 +31,15 @@ interface Arm {
   readonly times: readonly number[];
 }
 
-export function judge(moves: readonly SeenMigration[], terms: RolloutTerms): Verdict {
-  const { minMoves, tolerancePercent } = terms;
-  const [on, off] = [armOf(moves, true), armOf(moves, false)];
+export function evaluateStep(
+  migrations: readonly MigrationObservation[],
+  parameters: RolloutTerms,
+): Verdict {
+  const { minMoves, tolerancePercent } = parameters;
+  const [on, off] = [armOf(migrations, true), armOf(migrations, false)];
   const verdict = (outcome: Verdict['outcome'], finding: string, score = 0): Verdict => ({
     outcome,
-    isUrgent: score > CERTAIN,
+    isUrgent: score > Z_EARLY_ROLLBACK,
     reason: `${finding} (on: ${describe(on)}; off: ${describe(off)})`,
   });
   if (Math.min(on.count, off.count) < minMoves) {
@@ -45,28 +48,30 @@ export function judge(moves: readonly SeenMigration[], terms: RolloutTerms): Ver
       `too few samples: needs ${minMoves} migrations each with the flag on and off`,
     );
   }
-  const excess = on.failed / on.count - off.failed / off.count - FAILURES_TOLERATED;
+  const excess = on.failed / on.count - off.failed / off.count - FAILURE_RATE_MARGIN;
   const failing = excess / failureDeviation(on, off);
   const slower = rankScore(
     on.times,
     off.times.map((ms) => (ms * (100 + tolerancePercent)) / 100),
   );
-  if (failing > Math.max(LIKELY, slower)) return verdict('bad', 'more migrations fail', failing);
-  if (slower > LIKELY) return verdict('bad', `over ${tolerancePercent} % slower`, slower);
-  if (slower < -LIKELY && excess <= 0)
+  if (failing > Math.max(Z_SIGNIFICANT, slower))
+    return verdict('bad', 'more migrations fail', failing);
+  if (slower > Z_SIGNIFICANT) return verdict('bad', `over ${tolerancePercent} % slower`, slower);
+  if (slower < -Z_SIGNIFICANT && excess <= 0)
     return verdict('good', `at most ${tolerancePercent} % slower`);
   return verdict('unclear', 'too close to tell');
 }
 
-function armOf(moves: readonly SeenMigration[], isOn: boolean): Arm {
-  const own = moves.filter((move) => move.isOn === isOn);
+function armOf(migrations: readonly MigrationObservation[], isOn: boolean): Arm {
+  const own = migrations.filter((migration) => migration.isOn === isOn);
   const times = own.flatMap(({ msPerGib }) => msPerGib ?? []);
   return { count: own.length, failed: own.length - times.length, times };
 }
 
 function describe({ count, failed, times }: Arm): string {
-  const usual = times.length === 0 ? '' : `, median ${(median(times) / 1000).toFixed(2)} s/GiB`;
-  return `${count} migrations, ${failed} failed${usual}`;
+  const medianText =
+    times.length === 0 ? '' : `, median ${(median(times) / 1000).toFixed(2)} s/GiB`;
+  return `${count} migrations, ${failed} failed${medianText}`;
 }
 
 /** The pooled standard error of the difference between the two failure rates. */

@@ -1,6 +1,6 @@
 /** Why a stream fails. Both ends report the same failure, so each reason names its host. */
 import { DwcpError } from '../../util/errors.ts';
-import { shown } from '../../util/input/form.ts';
+import { formatValue } from '../../util/input/validator.ts';
 
 const HINTS = {
   ERR_DWCP_NO_HANDLER: 'Call streams.accept() with this name on that host first.',
@@ -31,32 +31,32 @@ export function failure(code: string, reason: string): Failure {
   };
 }
 
-export function unreachable(reason: string): Failure {
+export function unreachableFailure(reason: string): Failure {
   return failure('ERR_DWCP_PEER_UNREACHABLE', reason);
 }
 
-export interface StreamTitle {
+export interface StreamLabel {
   readonly name: string;
   readonly from: string;
   readonly to: string;
 }
 
-export function titleOf({ name, from, to }: StreamTitle): string {
-  return `the stream ${shown(name)} from ${from} to ${to}`;
+export function describeStream({ name, from, to }: StreamLabel): string {
+  return `the stream ${formatValue(name)} from ${from} to ${to}`;
 }
 
 export function streamError(
-  title: StreamTitle,
+  title: StreamLabel,
   { code, reason }: Failure,
   isRetryable = true,
 ): DwcpError {
-  return new DwcpError(code, `${titleOf(title)} failed: ${reason}`, {
+  return new DwcpError(code, `${describeStream(title)} failed: ${reason}`, {
     hint: HINTS[code],
     isRetryable,
   });
 }
 
-export function headerUnsupported(peer: string): DwcpError {
+export function headerUnsupportedError(peer: string): DwcpError {
   const what = `${peer} runs an older release of dwcp, which does not support the header of a stream`;
   return new DwcpError('ERR_DWCP_FEATURE', what, { hint: `Upgrade dwcp on ${peer}.` });
 }

@@ -1,6 +1,6 @@
 /** The state of this host's end of one stream. */
 import { Phases, type Transitions } from '../phases.ts';
-import type { Opening, StreamEnd, StreamMessage } from './types.ts';
+import type { OpenRequest, StreamEnd, StreamMessage } from './types.ts';
 
 /**
  * A writer is `waiting` until the link is up, and `opening` until the reader answers. A reader is
@@ -19,13 +19,13 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class Stream {
   readonly end: StreamEnd;
-  readonly opening: Opening;
+  readonly opening: OpenRequest;
   readonly phase: Phases<Phase>;
   /** When the stream fails unless its link comes up. Null while the link is up. */
   deadlineUs: number | null = null;
   sizeBytes = 0;
 
-  constructor(end: StreamEnd, { name, header }: Opening) {
+  constructor(end: StreamEnd, { name, header }: OpenRequest) {
     this.end = end;
     this.opening = header === undefined ? { name } : { name, header };
     this.phase = new Phases('a stream', TRANSITIONS, end.side === 'writer' ? 'waiting' : 'reading');

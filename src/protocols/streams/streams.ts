@@ -9,12 +9,18 @@
  * every beat and when the link comes up. An end that has closed answers with its result.
  */
 import type { DwcpError } from '../../util/errors.ts';
-import { type Failure, failure, headerUnsupported, streamError, unreachable } from './failures.ts';
+import {
+  type Failure,
+  failure,
+  headerUnsupportedError,
+  streamError,
+  unreachableFailure,
+} from './failures.ts';
 import { Results } from './results.ts';
 import { Stream } from './stream.ts';
 import {
   keyOf,
-  type Opening,
+  type OpenRequest,
   type ReaderState,
   STREAM_LIMITS,
   type StreamEnd,
@@ -50,7 +56,7 @@ export class StreamsCore {
   step(input: StreamsInput, nowUs: number): readonly StreamsEffect[] {
     this.#effects = [];
     this.#nowUs = nowUs;
-    this.#take(input);
+    this.#handleInput(input);
     if (this.#streams.size > 0 && !this.#isBeatScheduled) {
       this.#isBeatScheduled = true;
       this.#effects.push({ type: 'scheduleBeat' });
@@ -58,7 +64,7 @@ export class StreamsCore {
     return this.#effects;
   }
 
-  #take(input: StreamsInput): void {
+  #handleInput(input: StreamsInput): void {
     switch (input.type) {
       case 'linkUp':
         this.#links.set(input.peer, input.refusal);
@@ -71,14 +77,15 @@ export class StreamsCore {
         }
         return;
       case 'heard':
-        return this.#heard(input.peer, input.message);
+        return this.#onMessage(input.peer, input.message);
       case 'open':
         return this.#open(new Stream(input.end, input), input.linkWaitMs);
       case 'beat':
-        return this.#beat();
+        return this.#onTick();
       case 'stop':
         this.#isStopped = true;
-        for (const stream of this.#streams.values()) this.#close(stream, this.#stopped());
+        for (const stream of this.#streams.values())
+          this.#close(stream, this.#nodeStoppedFailure());
         return;
       default:
         return this.#onLocal(input);
@@ -122,8 +129,8 @@ export class StreamsCore {
     const { end, opening } = stream;
     const refusal = this.#options.hasHandler(opening.name)
       ? this.#refusal(end)
-      : this.#noHandler(opening);
-    if (refusal !== null) return this.#tellResult(end, refusal);
+      : this.#noHandlerFailure(opening);
+    if (refusal !== null) return this.#sendResult(end, refusal);
     this.#streams.set(keyOf(end), stream);
     this.#effects.push({ type: 'read', end, ...opening });
     this.#announce(stream);
@@ -132,8 +139,8 @@ export class StreamsCore {
   /** Why this host cannot take one more stream, or null. */
   #refusal({ peer, side }: StreamEnd): Failure | null {
     const { self, isMember } = this.#options;
-    if (this.#isStopped) return this.#stopped();
-    if (!isMember(peer)) return this.#unknown(peer);
+    if (this.#isStopped) return this.#nodeStoppedFailure();
+    if (!isMember(peer)) return this.#unknownPeerFailure(peer);
     const { perPeer, perHost } = STREAM_LIMITS;
     const open = [...this.#streams.values()].filter(({ end }) => end.side === side);
     const streams = `${side === 'writer' ? 'outgoing' : 'incoming'} streams open`;
@@ -144,25 +151,25 @@ export class StreamsCore {
     return failure('ERR_DWCP_LIMIT', `${self} already has ${perHost} ${streams}`);
   }
 
-  #heard(peer: string, message: StreamMessage): void {
+  #onMessage(peer: string, message: StreamMessage): void {
     if (!this.#links.has(peer)) return;
     const { id, type } = message;
     if (type === 'reading' || type === 'succeeded' || type === 'failed') {
-      this.#heardReader({ peer, side: 'writer', id }, message);
+      this.#onReaderState({ peer, side: 'writer', id }, message);
     } else {
-      this.#heardWriter({ peer, side: 'reader', id }, message);
+      this.#onWriterState({ peer, side: 'reader', id }, message);
     }
   }
 
-  #heardReader(end: StreamEnd, state: ReaderState): void {
+  #onReaderState(end: StreamEnd, state: ReaderState): void {
     const stream = this.#streams.get(keyOf(end));
     if (stream === undefined) {
-      if (state.type === 'reading') this.#tellResult(end, this.#forgotten());
+      if (state.type === 'reading') this.#sendResult(end, this.#forgottenStreamFailure());
     } else if (state.type === 'failed') {
       const { code, sawHeader } = state.failure;
       const isOlder =
         code === 'ERR_DWCP_NO_HANDLER' && stream.opening.header !== undefined && !sawHeader;
-      if (isOlder) this.#remove(stream, headerUnsupported(end.peer));
+      if (isOlder) this.#remove(stream, headerUnsupportedError(end.peer));
       else this.#drop(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
       const early = failure('ERR_DWCP_PROTOCOL', `${end.peer} reported success before the end`);
@@ -173,14 +180,14 @@ export class StreamsCore {
     }
   }
 
-  #heardWriter(end: StreamEnd, state: WriterState): void {
+  #onWriterState(end: StreamEnd, state: WriterState): void {
     const stream = this.#streams.get(keyOf(end));
     if (stream === undefined) {
       if (state.type === 'aborted') return;
       const result = this.#results.get(end.peer, end.id);
       if (result !== undefined) this.#send(end.peer, result);
       else if (state.type === 'opening') this.#accept(new Stream(end, state));
-      else this.#tellResult(end, this.#forgotten());
+      else this.#sendResult(end, this.#forgottenStreamFailure());
     } else if (state.type === 'aborted') {
       this.#drop(stream, state.failure, 'peer');
     } else if (state.type === 'ended' && stream.phase.is('reading')) {
@@ -189,7 +196,7 @@ export class StreamsCore {
     }
   }
 
-  #beat(): void {
+  #onTick(): void {
     this.#isBeatScheduled = false;
     for (const stream of this.#streams.values()) {
       this.#announce(stream);
@@ -215,17 +222,18 @@ export class StreamsCore {
   #checkDeadline(stream: Stream): void {
     if (stream.deadlineUs === null) return;
     const { self, graceMs, isMember } = this.#options;
-    if (!isMember(stream.end.peer)) return this.#close(stream, this.#unknown(stream.end.peer));
+    if (!isMember(stream.end.peer))
+      return this.#close(stream, this.#unknownPeerFailure(stream.end.peer));
     if (this.#nowUs < stream.deadlineUs) return;
     const why = stream.phase.is('waiting')
       ? 'did not come up in time'
       : `stayed down for ${graceMs} ms (resumeGraceMs)`;
-    this.#close(stream, unreachable(`the link from ${self} to ${stream.end.peer} ${why}`));
+    this.#close(stream, unreachableFailure(`the link from ${self} to ${stream.end.peer} ${why}`));
   }
 
   /** Closes this end, and tells the other. */
   #close(stream: Stream, cause: Failure | null): void {
-    this.#tellResult(stream.end, cause);
+    this.#sendResult(stream.end, cause);
     this.#drop(stream, cause, 'here');
   }
 
@@ -242,9 +250,11 @@ export class StreamsCore {
     );
   }
 
-  #isPermanent(own: Failure | null): boolean {
+  #isPermanent(localFailure: Failure | null): boolean {
     return (
-      this.#isStopped || own?.code === 'ERR_DWCP_CANCELLED' || own?.code === 'ERR_DWCP_PEER_UNKNOWN'
+      this.#isStopped ||
+      localFailure?.code === 'ERR_DWCP_CANCELLED' ||
+      localFailure?.code === 'ERR_DWCP_PEER_UNKNOWN'
     );
   }
 
@@ -253,7 +263,7 @@ export class StreamsCore {
     this.#effects.push({ type: 'close', end, error });
   }
 
-  #tellResult({ peer, side, id }: StreamEnd, cause: Failure | null): void {
+  #sendResult({ peer, side, id }: StreamEnd, cause: Failure | null): void {
     const type = side === 'writer' ? 'aborted' : 'failed';
     const result: StreamMessage = cause ? { id, type, failure: cause } : { id, type: 'succeeded' };
     if (side === 'reader') this.#results.add(peer, result);
@@ -272,7 +282,7 @@ export class StreamsCore {
     return [...this.#streams.values()].filter(({ end }) => end.peer === peer);
   }
 
-  #noHandler({ header }: Opening): Failure {
+  #noHandlerFailure({ header }: OpenRequest): Failure {
     const refusal = failure(
       'ERR_DWCP_NO_HANDLER',
       `${this.#options.self} accepts no stream of this name`,
@@ -280,16 +290,18 @@ export class StreamsCore {
     return header === undefined ? refusal : { ...refusal, sawHeader: true };
   }
 
-  #stopped(): Failure {
+  #nodeStoppedFailure(): Failure {
     return failure('ERR_DWCP_CLOSED', `the node on ${this.#options.self} was stopped`);
   }
 
-  #unknown(peer: string): Failure {
+  #unknownPeerFailure(peer: string): Failure {
     const { self } = this.#options;
     return failure('ERR_DWCP_PEER_UNKNOWN', `${self} knows no host ${peer} in this cluster`);
   }
 
-  #forgotten(): Failure {
-    return unreachable(`${this.#options.self} restarted, or gave up while the link was down`);
+  #forgottenStreamFailure(): Failure {
+    return unreachableFailure(
+      `${this.#options.self} restarted, or gave up while the link was down`,
+    );
   }
 }

@@ -15,14 +15,14 @@ export const STREAM_LIMITS = {
 export type StreamMessage = { readonly id: number } & (WriterState | ReaderState);
 
 /** What a writer asks for. */
-export interface Opening {
+export interface OpenRequest {
   readonly name: string;
   /** JSON text. */
   readonly header?: string | undefined;
 }
 
 export type WriterState =
-  | ({ readonly type: 'opening' } & Opening)
+  | ({ readonly type: 'opening' } & OpenRequest)
   | { readonly type: 'writing' }
   | { readonly type: 'ended'; readonly sizeBytes: number }
   | { readonly type: 'aborted'; readonly failure: Failure };
@@ -51,7 +51,7 @@ export type StreamsInput =
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'heard'; readonly peer: string; readonly message: StreamMessage }
   /** The stream fails if the link has not been up within `linkWaitMs`. */
-  | ({ readonly type: 'open'; readonly end: StreamEnd; readonly linkWaitMs: number } & Opening)
+  | ({ readonly type: 'open'; readonly end: StreamEnd; readonly linkWaitMs: number } & OpenRequest)
   /** The writer has written its last byte. */
   | { readonly type: 'ended'; readonly end: StreamEnd; readonly sizeBytes: number }
   /** The handler has read every byte and has succeeded. */
@@ -68,7 +68,7 @@ export type StreamsEffect =
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'scheduleBeat' }
   /** Opens the transfer and calls the handler. It precedes the message that lets the peer write. */
-  | ({ readonly type: 'read'; readonly end: StreamEnd } & Opening)
+  | ({ readonly type: 'read'; readonly end: StreamEnd } & OpenRequest)
   /** Opens the transfer and hands the stream to the caller of `open`. */
   | { readonly type: 'write'; readonly end: StreamEnd }
   /** The reader's stream ends after this many bytes. */

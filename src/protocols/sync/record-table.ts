@@ -18,14 +18,14 @@ export interface SignedRecord extends RecordVersion {
   readonly proof: Uint8Array;
 }
 
-export interface HeldRecord extends SignedRecord {
+export interface LocalRecord extends SignedRecord {
   /** When the record was written, on the clock of the host that holds it. */
   readonly writtenUs: number;
 }
 
 interface Row {
-  readonly record: HeldRecord;
-  readonly place: number;
+  readonly record: LocalRecord;
+  readonly hostHash: number;
   readonly fingerprint: number;
 }
 
@@ -47,28 +47,28 @@ export class RecordTable {
    */
   #sums: number[] = [0];
 
-  get(host: string): HeldRecord | null {
+  get(host: string): LocalRecord | null {
     return this.#rows.get(host)?.record ?? null;
   }
 
-  isNews({ host, version }: RecordVersion): boolean {
+  isNewer({ host, version }: RecordVersion): boolean {
     return version > (this.get(host)?.version ?? 0);
   }
 
-  set(record: HeldRecord): void {
+  set(record: LocalRecord): void {
     const { host, version } = record;
     const before = this.#rows.get(host);
-    const place = before?.place ?? nameHash(host, 0) >>> 2;
+    const place = before?.hostHash ?? nameHash(host, 0) >>> 2;
     const fingerprint = countHash(host, version) | 0;
-    this.#rows.set(host, { record, place, fingerprint });
+    this.#rows.set(host, { record, hostHash: place, fingerprint });
     this.#addToSum(place, fingerprint - (before?.fingerprint ?? 0));
   }
 
   keepOnly(isKept: (host: string) => boolean): void {
-    for (const [host, { place, fingerprint }] of this.#rows) {
+    for (const [host, { hostHash, fingerprint }] of this.#rows) {
       if (isKept(host)) continue;
       this.#rows.delete(host);
-      this.#addToSum(place, -fingerprint);
+      this.#addToSum(hostHash, -fingerprint);
     }
   }
 
@@ -76,7 +76,8 @@ export class RecordTable {
   digest(bucketCount: number): readonly number[] {
     if (this.#sums.length !== bucketCount) {
       this.#sums = new Array<number>(bucketCount).fill(0);
-      for (const { place, fingerprint } of this.#rows.values()) this.#addToSum(place, fingerprint);
+      for (const { hostHash, fingerprint } of this.#rows.values())
+        this.#addToSum(hostHash, fingerprint);
     }
     return [...this.#sums];
   }
@@ -86,12 +87,12 @@ export class RecordTable {
     this.#sums[bucket] = ((this.#sums[bucket] ?? 0) + amount) | 0;
   }
 
-  inBuckets(buckets: readonly number[], bucketCount: number): readonly HeldRecord[] {
-    const wanted = new Set(buckets);
-    const found: HeldRecord[] = [];
-    for (const { place, record } of this.#rows.values()) {
-      if (wanted.has(place % bucketCount)) found.push(record);
+  recordsInBuckets(buckets: readonly number[], bucketCount: number): readonly LocalRecord[] {
+    const wantedBuckets = new Set(buckets);
+    const heldRecords: LocalRecord[] = [];
+    for (const { hostHash, record } of this.#rows.values()) {
+      if (wantedBuckets.has(hostHash % bucketCount)) heldRecords.push(record);
     }
-    return found;
+    return heldRecords;
   }
 }

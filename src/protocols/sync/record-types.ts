@@ -1,7 +1,7 @@
 /** The inputs, messages and effects of the host record gossip. */
 import type { RecordVersion, SignedRecord } from './record-table.ts';
 
-export interface TravellingRecord extends SignedRecord {
+export interface TransmittedRecord extends SignedRecord {
   /**
    * The record's age. Each host that forwards it adds the time for which it held the record, so the
    * signature cannot cover this field.
@@ -21,7 +21,7 @@ export type RecordMessage =
   /** `wanted` names the hosts whose records the sender asks for in return. */
   | {
       readonly type: 'records';
-      readonly records: readonly TravellingRecord[];
+      readonly records: readonly TransmittedRecord[];
       readonly wanted: readonly string[];
     };
 
@@ -36,7 +36,7 @@ export type RecordInput =
    * Starts a gossip round. `body` is this host's current resource report. It is published at a
    * regular interval, and sooner if `isNews` says that it has changed significantly.
    */
-  | { readonly type: 'round'; readonly body: Uint8Array; readonly isNews: boolean }
+  | { readonly type: 'round'; readonly body: Uint8Array; readonly isSignificantChange: boolean }
   | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };
 
 export type RecordEffect =

@@ -11,8 +11,13 @@
  */
 import type { Notary } from '../../ports/group/notary.ts';
 import type { RandomStream } from '../../ports/random.ts';
-import { type HeldRecord, RecordTable, recordText } from './record-table.ts';
-import type { RecordEffect, RecordInput, RecordMessage, TravellingRecord } from './record-types.ts';
+import { type LocalRecord, RecordTable, recordText } from './record-table.ts';
+import type {
+  RecordEffect,
+  RecordInput,
+  RecordMessage,
+  TransmittedRecord,
+} from './record-types.ts';
 
 export interface RecordsOptions {
   readonly self: string;
@@ -33,13 +38,13 @@ export const BUCKETS_MAX = 1_024;
 const VERSIONS_PER_BOOT = 2 ** 28;
 const RENEWAL_MIN_US = 10_000_000;
 const RENEWAL_PER_HOST_US = 1_000_000;
-const NEWS_PER_RENEWAL = 10;
+const UPDATES_PER_RENEWAL = 10;
 const STALE_RENEWALS = 3;
 /**
  * How many peers a host sends its new status report to at once, without waiting for the periodic
  * exchange.
  */
-const TOLD_MAX = 12;
+const PUSH_FAN_OUT_MAX = 12;
 
 /**
  * How often a host republishes its status report. The interval grows with the cluster, so that each
@@ -50,7 +55,7 @@ function renewalUs(hosts: number): number {
 }
 
 /** Whether the record was written before the agent's start with that number. */
-export function predatesBoot({ version }: HeldRecord, bootCount: number): boolean {
+export function predatesBoot({ version }: LocalRecord, bootCount: number): boolean {
   return version < bootCount * VERSIONS_PER_BOOT;
 }
 
@@ -64,7 +69,7 @@ export class Records {
    * The fraction of the republishing interval to wait. It is random the first time and 1 after
    * that, so that hosts which started together do not all republish at once.
    */
-  #renewalShare = 1;
+  #renewalFraction = 1;
   #nowUs = 0;
 
   constructor(options: RecordsOptions) {
@@ -72,11 +77,11 @@ export class Records {
     this.#version = options.bootCount * VERSIONS_PER_BOOT;
   }
 
-  get(host: string): HeldRecord | null {
+  get(host: string): LocalRecord | null {
     return this.#table.get(host);
   }
 
-  isStale({ writtenUs }: HeldRecord, nowUs: number): boolean {
+  isStale({ writtenUs }: LocalRecord, nowUs: number): boolean {
     return nowUs - writtenUs > STALE_RENEWALS * renewalUs(this.#hosts.size);
   }
 
@@ -91,38 +96,48 @@ export class Records {
         this.#peers = input.peers;
         return [];
       case 'round':
-        return [...(this.#isDue(input.isNews) ? this.#write(input.body) : []), ...this.#compare()];
+        return [
+          ...(this.#isDue(input.isSignificantChange) ? this.#write(input.body) : []),
+          ...this.#startAntiEntropy(),
+        ];
       case 'announce':
         return this.#write(input.body);
       case 'heard':
-        return this.#hosts.has(input.from) ? this.#hear(input.from, input.message) : [];
+        return this.#hosts.has(input.from) ? this.#onMessage(input.from, input.message) : [];
     }
   }
 
-  #isDue(isNews: boolean): boolean {
-    const own = this.get(this.#options.self);
-    if (own?.version !== this.#version) return true;
-    const share = Math.min(this.#renewalShare, isNews ? 1 / NEWS_PER_RENEWAL : 1);
-    return this.#nowUs - own.writtenUs >= share * renewalUs(this.#hosts.size);
+  #isDue(isSignificantChange: boolean): boolean {
+    const ownRecord = this.get(this.#options.self);
+    if (ownRecord?.version !== this.#version) return true;
+    const share = Math.min(
+      this.#renewalFraction,
+      isSignificantChange ? 1 / UPDATES_PER_RENEWAL : 1,
+    );
+    return this.#nowUs - ownRecord.writtenUs >= share * renewalUs(this.#hosts.size);
   }
 
   #write(body: Uint8Array): readonly RecordEffect[] {
     const { self: host, notary, random } = this.#options;
-    this.#renewalShare = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
+    this.#renewalFraction = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
     this.#version += 1;
-    const said = { host, version: this.#version, body };
-    const record = { ...said, proof: notary.sign(recordText(said)), writtenUs: this.#nowUs };
+    const unsignedRecord = { host, version: this.#version, body };
+    const record = {
+      ...unsignedRecord,
+      proof: notary.sign(recordText(unsignedRecord)),
+      writtenUs: this.#nowUs,
+    };
     this.#table.set(record);
     return this.#members()
-      .slice(0, TOLD_MAX)
-      .flatMap((peer) => this.#give(peer, [record], []));
+      .slice(0, PUSH_FAN_OUT_MAX)
+      .flatMap((peer) => this.#sendRecords(peer, [record], []));
   }
 
   #members(): readonly string[] {
     return this.#peers.filter((peer) => this.#hosts.has(peer));
   }
 
-  #compare(): readonly RecordEffect[] {
+  #startAntiEntropy(): readonly RecordEffect[] {
     const peers = this.#members();
     const to = peers[this.#options.random.below(Math.max(1, peers.length))];
     if (to === undefined) return [];
@@ -134,30 +149,30 @@ export class Records {
     ];
   }
 
-  #hear(from: string, message: RecordMessage): readonly RecordEffect[] {
+  #onMessage(from: string, message: RecordMessage): readonly RecordEffect[] {
     switch (message.type) {
       case 'digest':
         return this.#listDifferences(from, message.sums);
       case 'versions': {
         const { buckets, bucketCount, versions } = message;
-        const theirs = new Map(versions.map(({ host, version }) => [host, version]));
+        const peerVersions = new Map(versions.map(({ host, version }) => [host, version]));
         const newer = this.#table
-          .inBuckets(buckets, bucketCount)
-          .filter(({ host, version }) => version > (theirs.get(host) ?? 0));
+          .recordsInBuckets(buckets, bucketCount)
+          .filter(({ host, version }) => version > (peerVersions.get(host) ?? 0));
         const lacking = versions.filter(
-          (each) => this.#hosts.has(each.host) && this.#table.isNews(each),
+          (each) => this.#hosts.has(each.host) && this.#table.isNewer(each),
         );
-        return this.#give(
+        return this.#sendRecords(
           from,
           newer,
           lacking.map(({ host }) => host),
         );
       }
       case 'records': {
-        const wished = message.wanted.flatMap((host) => this.get(host) ?? []);
+        const requestedRecords = message.wanted.flatMap((host) => this.get(host) ?? []);
         return [
-          ...message.records.flatMap((record) => this.#take(from, record)),
-          ...this.#give(from, wished, []),
+          ...message.records.flatMap((record) => this.#onRecord(from, record)),
+          ...this.#sendRecords(from, requestedRecords, []),
         ];
       }
     }
@@ -165,24 +180,26 @@ export class Records {
 
   #listDifferences(to: string, sums: readonly number[]): readonly RecordEffect[] {
     const bucketCount = sums.length;
-    const mine = this.#table.digest(bucketCount);
-    const buckets = [...sums.keys()].filter((bucket) => sums[bucket] !== mine[bucket]);
+    const localSums = this.#table.digest(bucketCount);
+    const buckets = [...sums.keys()].filter((bucket) => sums[bucket] !== localSums[bucket]);
     if (buckets.length === 0) return [];
     const versions = this.#table
-      .inBuckets(buckets, bucketCount)
+      .recordsInBuckets(buckets, bucketCount)
       .map(({ host, version }) => ({ host, version }));
     return [{ type: 'send', to, message: { type: 'versions', bucketCount, buckets, versions } }];
   }
 
-  #give(
+  #sendRecords(
     to: string,
-    held: readonly HeldRecord[],
+    localRecords: readonly LocalRecord[],
     wanted: readonly string[],
   ): readonly RecordEffect[] {
-    if (held.length === 0 && wanted.length === 0) return [];
-    const records = held.slice(0, RECORDS_MAX).map(({ host, version, body, proof, writtenUs }) => {
-      return { host, version, body, proof, ageMs: Math.ceil((this.#nowUs - writtenUs) / 1_000) };
-    });
+    if (localRecords.length === 0 && wanted.length === 0) return [];
+    const records = localRecords
+      .slice(0, RECORDS_MAX)
+      .map(({ host, version, body, proof, writtenUs }) => {
+        return { host, version, body, proof, ageMs: Math.ceil((this.#nowUs - writtenUs) / 1_000) };
+      });
     return [
       {
         type: 'send',
@@ -192,10 +209,10 @@ export class Records {
     ];
   }
 
-  #take(from: string, record: TravellingRecord): readonly RecordEffect[] {
+  #onRecord(from: string, record: TransmittedRecord): readonly RecordEffect[] {
     const { self, notary } = this.#options;
     const { host, version, body, proof, ageMs } = record;
-    if (!this.#hosts.has(host) || !this.#table.isNews(record)) return [];
+    if (!this.#hosts.has(host) || !this.#table.isNewer(record)) return [];
     if (!notary.isSignedBy(host, recordText(record), proof))
       return [{ type: 'forged', from, host }];
     // A peer has a newer record of this host than we do, written before our disk was replaced. Do

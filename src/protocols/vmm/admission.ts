@@ -1,11 +1,14 @@
 /** Decides whether a host admits a VM, for both drivers and on every occasion. */
-import type { Occasion, UnmetNeed } from '../../ports/vmm/needs.ts';
+import type { NeedsCheckOccasion, UnmetNeed } from '../../ports/vmm/needs.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const SHOWN_MAX = 6;
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` with all that is missing. Returns warnings about what may be. */
-export function judgeNeeds(unmet: readonly UnmetNeed[], occasion: Occasion): readonly string[] {
+export function checkUnmetNeeds(
+  unmet: readonly UnmetNeed[],
+  occasion: NeedsCheckOccasion,
+): readonly string[] {
   const certain = unmet.filter((each) => isCertain(each, occasion));
   if (certain.length === 0)
     return unmet.map(
@@ -18,14 +21,14 @@ export function judgeNeeds(unmet: readonly UnmetNeed[], occasion: Occasion): rea
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', problems.join('; '), { hint: [...hints].join(' ') });
 }
 
-function isCertain({ need, isUncertain }: UnmetNeed, occasion: Occasion): boolean {
+function isCertain({ need, isUncertain }: UnmetNeed, occasion: NeedsCheckOccasion): boolean {
   // libvirt's comparison of CPUs is stricter than its start of QEMU, which has the last word.
   if (need.kind === 'cpu') return occasion === 'check';
   // By a cutover, the hooks have run.
   return !isUncertain || occasion === 'cutover';
 }
 
-function hintOf({ need, hint }: UnmetNeed, occasion: Occasion): string {
+function hintOf({ need, hint }: UnmetNeed, occasion: NeedsCheckOccasion): string {
   if (occasion === 'cutover') return 'Undo that change, or cancel the migration and migrate again.';
   const canBeCopied = occasion !== 'start' && need.kind === 'file' && need.use === 'disc';
   return canBeCopied ? `${hint} Or copy it along with --disks auto.` : hint;

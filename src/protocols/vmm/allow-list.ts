@@ -1,7 +1,7 @@
 /** What the allow lists of both drivers have in common. */
 import { DwcpError } from '../../util/errors.ts';
 
-export function isBelow(path: string, directories: readonly string[]): boolean {
+export function isInsideDirectories(path: string, directories: readonly string[]): boolean {
   if (path.split('/').includes('..')) return false;
   return directories.some((directory) => `${path}/`.startsWith(directory.replace(/\/*$/, '/')));
 }

@@ -19,7 +19,7 @@ export function command(name: string, args: QmpArguments = {}): QmpCommand {
 }
 
 /** Sends the commands together, which takes one round trip. Throws the first error. */
-export function* askAll(...commands: readonly QmpCommand[]): Dialogue<readonly unknown[]> {
+export function* runCommands(...commands: readonly QmpCommand[]): Dialogue<readonly unknown[]> {
   const outcomes = yield commands;
   return outcomes.map((outcome) => {
     if (!outcome.ok) throw outcome.error;
@@ -27,13 +27,13 @@ export function* askAll(...commands: readonly QmpCommand[]): Dialogue<readonly u
   });
 }
 
-export function* ask<T = unknown>(name: string, args: QmpArguments = {}): Dialogue<T> {
-  const [value] = yield* askAll(command(name, args));
+export function* runCommand<T = unknown>(name: string, args: QmpArguments = {}): Dialogue<T> {
+  const [value] = yield* runCommands(command(name, args));
   return value as T;
 }
 
 /** Tells for each command whether QEMU accepted it. Throws any error that is not a refusal. */
-export function* offer(...commands: readonly QmpCommand[]): Dialogue<readonly boolean[]> {
+export function* tryCommands(...commands: readonly QmpCommand[]): Dialogue<readonly boolean[]> {
   const outcomes = yield commands;
   return outcomes.map((outcome) => {
     if (!outcome.ok && !isRefusal(outcome.error)) throw outcome.error;

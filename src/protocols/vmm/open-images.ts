@@ -7,7 +7,7 @@ import { type Fields, fieldsOf, listOf } from './answers.ts';
 import { FILTERS, imageFile } from './disks/image-names.ts';
 
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
-export const TEMPORARY: RegExp = /\/vl\.\w{6}$/;
+export const TEMPORARY_OVERLAY: RegExp = /\/vl\.\w{6}$/;
 /**
  * The options of an image that can be reopened from its file name and format alone. Any other
  * option, such as a secret or a custom backing file, rules that out.
@@ -31,7 +31,7 @@ function diskImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] 
     const [top, ...backing] = chainOf(inserted['image']);
     if (top === undefined || inserted['ro'] !== false) return [];
     const { name, isPlain } = nameOf(top);
-    if (TEMPORARY.test(name)) return [];
+    if (TEMPORARY_OVERLAY.test(name)) return [];
     const file = places.resolve(name);
     return {
       drive: String(block['device'] || block['qdev']),
@@ -45,7 +45,7 @@ function diskImages(answer: unknown, places: ImagePlaces): readonly OpenImage[] 
 
 /** QEMU lists a filter as if it were an image, with the real image as its backing file. */
 function chainOf(top: unknown): readonly Fields[] {
-  const chain = linked(top, 'backing-image');
+  const chain = followLinkedList(top, 'backing-image');
   return chain.filter((image, at) => !FILTERS.has(image['format']) || at === chain.length - 1);
 }
 
@@ -55,7 +55,7 @@ function nameOf(image: Fields): { readonly name: string; readonly isPlain: boole
   if (!name.startsWith('json:'))
     return { name: imageFile(name), isPlain: imageFile(name) === name };
   let isPlain = !FILTERS.has(image['format']);
-  for (const node of linked(readJson(name.slice(5)), 'file')) {
+  for (const node of followLinkedList(readJson(name.slice(5)), 'file')) {
     isPlain &&= Object.keys(node).every((key) => PLAIN_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
@@ -63,7 +63,7 @@ function nameOf(image: Fields): { readonly name: string; readonly isPlain: boole
 }
 
 /** Follows a linked list: `first`, then `first[key]`, and so on. */
-function linked(first: unknown, key: string): readonly Fields[] {
+function followLinkedList(first: unknown, key: string): readonly Fields[] {
   const all: Fields[] = [];
   for (let each = first; typeof each === 'object' && each !== null; each = fieldsOf(each)[key]) {
     all.push(fieldsOf(each));

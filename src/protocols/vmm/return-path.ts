@@ -52,7 +52,7 @@ export function isStartOver(bytes: Uint8Array): boolean {
 
 export class ReturnPath {
   /** The start of a message whose rest has not come: at most 271 bytes. */
-  private held: Uint8Array = new Uint8Array(0);
+  private incompleteMessage: Uint8Array = new Uint8Array(0);
   private loaded = false;
   private failure: number | null = null;
   private isOpen = false;
@@ -61,7 +61,7 @@ export class ReturnPath {
 
   /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
   push(bytes: Uint8Array): ReturnPathStep {
-    const input = joined(this.held, bytes);
+    const input = concatBytes(this.incompleteMessage, bytes);
     const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
     const passed: Uint8Array[] = [];
     let at = 0;
@@ -73,28 +73,28 @@ export class ReturnPath {
       if (end > input.byteLength) break;
       if (this.loaded) throw protocolError(`type ${type} after it reported that the VM is loaded`);
       if (type === SHUT) this.shut(view.getUint32(at + HEADER_BYTES));
-      const isNews = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
-      if (isNews && (!this.loaded || this.isOpen)) passed.push(input.subarray(at, end));
+      const isNew = type !== PONG || this.isNewPong(view.getUint32(at + HEADER_BYTES));
+      if (isNew && (!this.loaded || this.isOpen)) passed.push(input.subarray(at, end));
       at = end;
     }
-    this.held = input.slice(at);
+    this.incompleteMessage = input.slice(at);
     return {
-      forward: passed.reduce(joined, new Uint8Array(0)),
+      forward: passed.reduce(concatBytes, new Uint8Array(0)),
       loaded: this.loaded,
       failure: this.failure,
     };
   }
 
   /** A new QEMU takes over. The old QEMU's incomplete message is dropped. */
-  replaced(): void {
-    this.held = new Uint8Array(0);
+  onQemuReplaced(): void {
+    this.incompleteMessage = new Uint8Array(0);
   }
 
   /**
    * Stops withholding QEMU's "VM loaded" message, SHUT(0), from the source. Call it once the
    * migration is committed. Returns that message if QEMU has already sent it.
    */
-  letGo(): Uint8Array {
+  releaseLoadedMessage(): Uint8Array {
     const isWithheld = this.loaded && !this.isOpen;
     this.isOpen = true;
     return isWithheld ? new Uint8Array([0, SHUT, 0, 4, 0, 0, 0, 0]) : new Uint8Array(0);
@@ -133,7 +133,7 @@ function protocolError(what: string): DwcpError {
   );
 }
 
-function joined(first: Uint8Array, second: Uint8Array): Uint8Array {
+function concatBytes(first: Uint8Array, second: Uint8Array): Uint8Array {
   if (first.byteLength === 0) return second;
   const all = new Uint8Array(first.byteLength + second.byteLength);
   all.set(first);

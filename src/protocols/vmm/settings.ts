@@ -1,6 +1,13 @@
 /** QEMU's migration capabilities and parameters. They outlast a migration, and `savevm` and `loadvm` obey them too. */
 import type { MigrationSettings, Parameter, QmpArguments } from '../../ports/vmm/process.ts';
-import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './dialogue.ts';
+import {
+  command,
+  type Dialogue,
+  type QmpCommand,
+  runCommand,
+  runCommands,
+  tryCommands,
+} from './dialogue.ts';
 
 /**
  * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
@@ -9,7 +16,12 @@ import { ask, askAll, command, type Dialogue, offer, type QmpCommand } from './d
 export const UNLIMITED_DOWNTIME_MS = 2_000_000;
 
 /** The arguments of `announce-self`: five announcements, with growing pauses in milliseconds. */
-export const ANNOUNCE: QmpArguments = { initial: 50, max: 550, rounds: 5, step: 100 };
+export const ANNOUNCE_SELF_ARGUMENTS: QmpArguments = {
+  initial: 50,
+  max: 550,
+  rounds: 5,
+  step: 100,
+};
 
 /** The capabilities that a dwcp migration may turn on. */
 export const OWN_CAPABILITIES = [
@@ -66,7 +78,7 @@ export interface MigrationFeatures {
 }
 
 export function* readSettings(): Dialogue<MigrationSettings> {
-  const answers = yield* askAll(
+  const answers = yield* runCommands(
     command('query-migrate-capabilities'),
     command('query-migrate-parameters'),
   );
@@ -76,12 +88,15 @@ export function* readSettings(): Dialogue<MigrationSettings> {
   ];
   return {
     capabilities: Object.fromEntries(capabilities.map((each) => [each.capability, each.state])),
-    parameters: filtered(parameters, (_, value) => typeof value !== 'object'),
+    parameters: filterRecord(parameters, (_, value) => typeof value !== 'object'),
   };
 }
 
-export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpCommand {
-  const capabilities = Object.entries(wanted).map(([capability, state]) => ({ capability, state }));
+export function setCapabilities(wantedCapabilities: MigrationSettings['capabilities']): QmpCommand {
+  const capabilities = Object.entries(wantedCapabilities).map(([capability, state]) => ({
+    capability,
+    state,
+  }));
   return command('migrate-set-capabilities', { capabilities });
 }
 
@@ -90,30 +105,30 @@ export function setCapabilities(wanted: MigrationSettings['capabilities']): QmpC
  * destination never does, and the source ends the wait by pausing the VM itself. The direct path
  * needs no such wait, because it starts QEMU's migration only to pause the VM.
  */
-export function asksToWait(features: MigrationFeatures): boolean {
+export function needsSwitchoverAck(features: MigrationFeatures): boolean {
   const { timesSwitchover = false, hasDisks = false, isDirect = false } = features;
   return !isDirect && (timesSwitchover || hasDisks);
 }
 
 /**
  * Configures QEMU for a migration. Every capability is checked, because the operator may
- * have turned on any of them. Save the operator's values first, with `Restorer`.
+ * have turned on any of them. Save the operator's values first, with `SettingsRestorer`.
  */
 export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
 ): Dialogue<void> {
-  yield* askAll(...changesFrom(yield* readSettings(), side, features));
+  yield* runCommands(...commandsToPrepare(yield* readSettings(), side, features));
 }
 
 /** The commands of `prepareMigration` for a QEMU whose settings are known. */
-export function changesFrom(
-  found: MigrationSettings,
+export function commandsToPrepare(
+  currentSettings: MigrationSettings,
   side: 'source' | 'destination',
   features: MigrationFeatures,
 ): readonly QmpCommand[] {
   const { hasDisks = false, isDirect = false } = features;
-  const wanted: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
+  const wantedCapabilities: Record<(typeof OWN_CAPABILITIES)[number], boolean | undefined> = {
     'return-path': true,
     events: true,
     // The destination locks its disks only when the VM runs, so after an abort the source can still
@@ -123,19 +138,20 @@ export function changesFrom(
     'x-ignore-shared': isDirect && side === 'destination',
     'postcopy-ram': features.mayPostcopy,
     'auto-converge': features.mayThrottle,
-    'switchover-ack': asksToWait(features),
+    'switchover-ack': needsSwitchoverAck(features),
   };
   const states: Readonly<Record<string, boolean | undefined>> = {
-    ...wanted,
+    ...wantedCapabilities,
     // dwcp's own bitmaps of copied disks must not migrate. `carryBitmaps` selects the operator's.
-    'dirty-bitmaps': !hasDisks && found.capabilities['dirty-bitmaps'],
+    'dirty-bitmaps': !hasDisks && currentSettings.capabilities['dirty-bitmaps'],
   };
   // QEMU takes about 10 ms to read the whole list, so only the changes are sent.
-  const changes = Object.entries(found.capabilities).flatMap(([name, isOn]) =>
+  const changes = Object.entries(currentSettings.capabilities).flatMap(([name, isOn]) =>
     isOn === (states[name] ?? false) ? [] : [[name, !isOn] as const],
   );
-  const isOther = (name: string, value: unknown) => (found.parameters[name] ?? value) !== value;
-  const neutral = filtered<unknown>(NEUTRAL_PARAMETERS, isOther);
+  const isOther = (name: string, value: unknown) =>
+    (currentSettings.parameters[name] ?? value) !== value;
+  const neutral = filterRecord<unknown>(NEUTRAL_PARAMETERS, isOther);
   return [
     setCapabilities(Object.fromEntries(changes)),
     ...(Object.keys(neutral).length > 0 ? [command('migrate-set-parameters', neutral)] : []),
@@ -147,7 +163,7 @@ export function changesFrom(
  * minimum of 1%. QEMU lifts the throttle when the migration ends.
  */
 export function* throttleMigration(percent: number): Dialogue<void> {
-  yield* ask('migrate-set-parameters', {
+  yield* runCommand('migrate-set-parameters', {
     'throttle-trigger-threshold': percent === 0 ? 100 : 1,
     'cpu-throttle-initial': Math.max(1, percent),
     'cpu-throttle-increment': Math.max(1, percent),
@@ -161,25 +177,30 @@ export function* throttleMigration(percent: number): Dialogue<void> {
  */
 export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
   // QEMU answers much faster than it reads, so only the changes are sent.
-  const found = yield* readSettings();
-  const changed = filtered(parameters, (name, value) => value !== found.parameters[name]);
-  const [hasCapabilities, hasParameters] = yield* offer(
-    setCapabilities(filtered(capabilities, (name, isOn) => isOn !== found.capabilities[name])),
+  const currentSettings = yield* readSettings();
+  const changed = filterRecord(
+    parameters,
+    (name, value) => value !== currentSettings.parameters[name],
+  );
+  const [hasCapabilities, hasParameters] = yield* tryCommands(
+    setCapabilities(
+      filterRecord(capabilities, (name, isOn) => isOn !== currentSettings.capabilities[name]),
+    ),
     command('migrate-set-parameters', changed),
   );
   for (const [name, value] of hasParameters ? [] : Object.entries(changed)) {
-    yield* offer(command('migrate-set-parameters', { [name]: value }));
+    yield* tryCommands(command('migrate-set-parameters', { [name]: value }));
   }
   if (hasCapabilities) return;
   const names = Object.keys(capabilities);
-  yield* askAll(setCapabilities(Object.fromEntries(names.map((name) => [name, false]))));
+  yield* runCommands(setCapabilities(Object.fromEntries(names.map((name) => [name, false]))));
   // QEMU lists a capability before those that depend on it.
   for (const name of names.filter((each) => capabilities[each])) {
-    yield* offer(setCapabilities({ [name]: true }));
+    yield* tryCommands(setCapabilities({ [name]: true }));
   }
 }
 
-export function filtered<T>(
+export function filterRecord<T>(
   values: Readonly<Record<string, T>>,
   isKept: (name: string, value: T) => boolean,
 ): Record<string, T> {

@@ -19,18 +19,23 @@ export interface MigrationInfo {
 }
 
 const BLOCKER_LENGTH_MAX = 1_000;
-const OVER: ReadonlySet<string> = new Set(['none', 'completed', 'failed', 'cancelled']);
+const FINISHED_STATUSES: ReadonlySet<string> = new Set([
+  'none',
+  'completed',
+  'failed',
+  'cancelled',
+]);
 /** The run states of a VM that QEMU's migration paused. */
-const BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'postmigrate']);
+const PAUSED_BY_MIGRATION: ReadonlySet<string> = new Set(['finish-migrate', 'postmigrate']);
 /** The run states after a `stop` from any client. `prelaunch` means that a reset followed. */
-const BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
+const PAUSED_BY_COMMAND: ReadonlySet<string> = new Set(['paused', 'prelaunch']);
 /** A suspended VM counts as live, because `cont` leaves it asleep. */
 const LIVE: ReadonlySet<string> = new Set(['running', 'suspended']);
 /** The run states that QEMU can leave for a switchover, and enter on arrival. In others it may abort. */
 const MIGRATABLE: ReadonlySet<string> = new Set([
   ...LIVE,
-  ...BY_COMMAND,
-  ...BY_MIGRATION,
+  ...PAUSED_BY_COMMAND,
+  ...PAUSED_BY_MIGRATION,
   ...['shutdown', 'io-error', 'watchdog', 'guest-panicked'],
 ]);
 
@@ -39,24 +44,24 @@ export function migrationInfo(answer: unknown): MigrationInfo {
   const reasons = field(answer, 'blocked-reasons');
   const blocker = Array.isArray(reasons) ? reasons.join('; ').slice(0, BLOCKER_LENGTH_MAX) : '';
   return {
-    status: text(answer, 'status') ?? 'none',
-    errorText: text(answer, 'error-desc'),
+    status: textField(answer, 'status') ?? 'none',
+    errorText: textField(answer, 'error-desc'),
     blocker: blocker === '' ? null : blocker,
-    normalPages: count(ram, 'normal'),
-    zeroPages: count(ram, 'duplicate'),
-    remainingBytes: count(ram, 'remaining'),
-    totalBytes: count(ram, 'total'),
-    dirtyPagesPerSec: count(ram, 'dirty-pages-rate'),
+    normalPages: countField(ram, 'normal'),
+    zeroPages: countField(ram, 'duplicate'),
+    remainingBytes: countField(ram, 'remaining'),
+    totalBytes: countField(ram, 'total'),
+    dirtyPagesPerSec: countField(ram, 'dirty-pages-rate'),
   };
 }
 
-export function isOver({ status = 'none' }: { readonly status?: string }): boolean {
-  return OVER.has(status);
+export function isMigrationOver({ status = 'none' }: { readonly status?: string }): boolean {
+  return FINISHED_STATUSES.has(status);
 }
 
 /** The run state in an answer to `query-status`. */
 export function statusOf(answer: unknown): string {
-  return text(answer, 'status') ?? 'unknown';
+  return textField(answer, 'status') ?? 'unknown';
 }
 
 /** True unless the answer to `query-status` says that the VM does not run. */
@@ -80,25 +85,25 @@ export function refusalOfRunState(vm: string, status: string): DwcpError | null 
 }
 
 export function isPausedByMigration(status: string): boolean {
-  return BY_MIGRATION.has(status);
+  return PAUSED_BY_MIGRATION.has(status);
 }
 
 /** Whether a migration caused this run state, so that dwcp may undo it. */
 export function isPausedByUs(status: string, cause: PauseCause): boolean {
   if (cause === 'own') return false;
-  return BY_MIGRATION.has(status) || (cause === 'stopped' && BY_COMMAND.has(status));
+  return PAUSED_BY_MIGRATION.has(status) || (cause === 'stopped' && PAUSED_BY_COMMAND.has(status));
 }
 
 function field(value: unknown, name: string): unknown {
   return fieldsOf(value)[name];
 }
 
-function text(value: unknown, name: string): string | null {
-  const found = field(value, name);
-  return typeof found === 'string' ? found : null;
+function textField(value: unknown, name: string): string | null {
+  const fieldValue = field(value, name);
+  return typeof fieldValue === 'string' ? fieldValue : null;
 }
 
-function count(value: unknown, name: string): number {
-  const found = field(value, name);
-  return typeof found === 'number' && found > 0 ? found : 0;
+function countField(value: unknown, name: string): number {
+  const fieldValue = field(value, name);
+  return typeof fieldValue === 'number' && fieldValue > 0 ? fieldValue : 0;
 }

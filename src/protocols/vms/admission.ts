@@ -2,7 +2,7 @@
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
-import { chooseHost, type HostWish } from './choice.ts';
+import { chooseHost, type HostPreference } from './choice.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -22,37 +22,46 @@ const REFUSALS_SHOWN = 5;
 export class HostSearch {
   readonly cluster: Cluster;
   readonly #vm: VmFacts;
-  readonly #wish: HostWish;
-  readonly #known: HostKnowledge;
+  readonly #preference: HostPreference;
+  readonly #knowledge: HostKnowledge;
   readonly #refusals = new Map<string, DwcpError>();
   /** The hosts that cannot tell. They are the last resort. */
-  readonly #uncertain = new Set<string>();
+  readonly #uncertainHosts = new Set<string>();
 
-  constructor(vm: VmFacts, cluster: Cluster, wish: HostWish, known: HostKnowledge) {
+  constructor(vm: VmFacts, cluster: Cluster, preference: HostPreference, knowledge: HostKnowledge) {
     this.#vm = vm;
     this.cluster = cluster;
-    this.#wish = wish;
-    this.#known = known;
+    this.#preference = preference;
+    this.#knowledge = knowledge;
   }
 
   next(): Outcome<Candidate> {
-    const avoided = [...(this.#wish.avoided ?? []), ...this.#refusals.keys(), ...this.#uncertain];
-    const best = chooseHost(this.#vm, this.cluster, { ...this.#wish, avoided }, this.#known);
+    const avoided = [
+      ...(this.#preference.avoided ?? []),
+      ...this.#refusals.keys(),
+      ...this.#uncertainHosts,
+    ];
+    const best = chooseHost(
+      this.#vm,
+      this.cluster,
+      { ...this.#preference, avoided },
+      this.#knowledge,
+    );
     if (best.ok) return succeeded({ host: best.value, isChosen: false });
-    const [host] = this.#uncertain;
+    const [host] = this.#uncertainHosts;
     if (host !== undefined) return succeeded({ host, isChosen: true });
     return failed(this.#refusal() ?? best.error);
   }
 
   /** Takes the answer to the action `admit`. */
-  answered(host: string, answer: VmInput): Outcome<Candidate> {
+  onAdmitAnswer(host: string, answer: VmInput): Outcome<Candidate> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted' && answer.isCertain) return succeeded({ host, isChosen: true });
     // An older release rejects the question itself.
     if (answer.type === 'admitted' || answer.error.code === 'ERR_DWCP_USAGE')
-      this.#uncertain.add(host);
+      this.#uncertainHosts.add(host);
     else {
-      this.#uncertain.delete(host);
+      this.#uncertainHosts.delete(host);
       this.#refusals.set(host, answer.error);
     }
     return this.next();
@@ -80,8 +89,8 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 /** A candidate's part. It judges the definition in the log, so it takes no peer's word for anything. */
 export class CheckBoot extends Procedure<Phase, boolean> {
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<boolean> {
@@ -89,7 +98,7 @@ export class CheckBoot extends Procedure<Phase, boolean> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const spec = this.known.bootSpec(this.vm, this.known.self);
+        const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('checking', { type: 'check', spec: spec.value });
       }

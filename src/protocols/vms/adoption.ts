@@ -15,7 +15,7 @@ import { shellQuote } from '../../util/input/name.ts';
 import type { StartVerdict } from '../ownership/custody.ts';
 import { Phases, type Transitions } from '../phases.ts';
 
-export interface Adoptee {
+export interface AdoptedVm {
   readonly name: string;
   /**
    * True if `open` attaches to a running process. That cannot create a second copy, and the process
@@ -74,28 +74,32 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 export class Adopt {
-  readonly #adoptee: Adoptee;
+  readonly #adoptedVm: AdoptedVm;
   readonly #host: string;
-  readonly #verdictOn: (entry: VmOwnership) => StartVerdict;
+  readonly #startVerdictFor: (entry: VmOwnership) => StartVerdict;
   readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
   #preparation: PreparationTime | undefined;
   #hasRenewed = false;
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
   #isKnownOff = false;
-  #opened: GuestReference | null = null;
+  #openedGuest: GuestReference | null = null;
   #failure: DwcpError | null = null;
 
-  constructor(adoptee: Adoptee, host: string, verdictOn: (entry: VmOwnership) => StartVerdict) {
-    this.#adoptee = adoptee;
+  constructor(
+    adoptedVm: AdoptedVm,
+    host: string,
+    startVerdictFor: (entry: VmOwnership) => StartVerdict,
+  ) {
+    this.#adoptedVm = adoptedVm;
     this.#host = host;
-    this.#verdictOn = verdictOn;
+    this.#startVerdictFor = startVerdictFor;
   }
 
   step(input: AdoptInput): Effects {
     switch (input.type) {
       case 'begin':
-        if (!this.#adoptee.adoptsProcess) this.#preparation = input.preparation;
+        if (!this.#adoptedVm.adoptsProcess) this.#preparation = input.preparation;
         if (this.#preparation === 'first') return this.#enter('preparing', { type: 'prepare' });
         return this.#register();
       case 'prepared':
@@ -103,48 +107,49 @@ export class Adopt {
         if (this.#preparation === 'first') return this.#register();
         return this.#enter('opening', { type: 'open' });
       case 'answered':
-        if (this.#phases.is('registering')) return this.#registered(input.outcome);
+        if (this.#phases.is('registering')) return this.#onRegistered(input.outcome);
         return input.outcome.ok ? this.#register() : this.#finish(input.outcome);
       case 'opened':
         if (!input.outcome.ok) return this.#undo(input.outcome.error);
-        this.#opened = input.outcome.value;
+        this.#openedGuest = input.outcome.value;
         return this.#enter('managing', { type: 'manage', epoch: this.#epoch });
       case 'managed':
-        if (input.outcome.ok) return this.#finish(succeeded(this.#adoptee.name));
-        return this.#takeBack(input.outcome.error);
+        if (input.outcome.ok) return this.#finish(succeeded(this.#adoptedVm.name));
+        return this.#detachOrKill(input.outcome.error);
       case 'killed':
-        return this.#killed(input.outcome);
+        return this.#onKilled(input.outcome);
     }
   }
 
   #register(): Effects {
-    const command = { type: 'register', vm: this.#adoptee.name, host: this.#host } as const;
+    const command = { type: 'register', vm: this.#adoptedVm.name, host: this.#host } as const;
     return this.#enter('registering', { type: 'propose', command });
   }
 
-  #registered(answered: Outcome<OwnershipAnswer>): Effects {
-    const { name: vm, adoptsProcess } = this.#adoptee;
+  #onRegistered(answered: Outcome<OwnershipAnswer>): Effects {
+    const { name: vm, adoptsProcess } = this.#adoptedVm;
     const host = this.#host;
     const entry = entryOf(vm, host, answered);
     if (!entry.ok) return this.#finish(entry);
-    const verdict = this.#verdictOn(entry.value);
+    const verdict = this.#startVerdictFor(entry.value);
     this.#epoch = entry.value.epoch;
     this.#isKnownOff = verdict === 'start';
     if (verdict === 'migrating')
-      return this.#finish(failed(guestState(`"${vm}" is in a migration`)));
+      return this.#finish(failed(guestStateError(`"${vm}" is in a migration`)));
     if (verdict === 'start' && this.#preparation === 'registered')
       return this.#enter('preparing', { type: 'prepare' });
     if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess))
       return this.#enter('opening', { type: 'open' });
-    if (verdict === 'mayRun' || this.#hasRenewed) return this.#finish(failed(unrecorded(vm, host)));
+    if (verdict === 'mayRun' || this.#hasRenewed)
+      return this.#finish(failed(mayStillRunError(vm, host)));
     this.#hasRenewed = true;
     const command = { type: 'unregister', vm, host, epoch: this.#epoch } as const;
     return this.#enter('renewing', { type: 'propose', command });
   }
 
   /** Detaches from a process that was already running, or kills one that this adoption started. */
-  #takeBack(error: DwcpError): Effects {
-    const { adoptsProcess, isDomain } = this.#adoptee;
+  #detachOrKill(error: DwcpError): Effects {
+    const { adoptsProcess, isDomain } = this.#adoptedVm;
     if (adoptsProcess === true) {
       return [{ type: 'detach' }, ...(isDomain ? this.#finish(failed(error)) : this.#undo(error))];
     }
@@ -152,15 +157,18 @@ export class Adopt {
     return this.#enter('killing', { type: 'kill' });
   }
 
-  #killed(killed: Outcome<unknown>): Effects {
-    assert(this.#failure !== null && this.#opened !== null, 'only an unmanaged process is killed');
+  #onKilled(killed: Outcome<unknown>): Effects {
+    assert(
+      this.#failure !== null && this.#openedGuest !== null,
+      'only an unmanaged process is killed',
+    );
     if (killed.ok) return this.#undo(this.#failure);
-    const error = leftRunning(this.#opened, this.#failure, killed.error);
+    const error = processLeftRunningError(this.#openedGuest, this.#failure, killed.error);
     return [{ type: 'dropOffNote' }, { type: 'detach' }, ...this.#finish(failed(error))];
   }
 
   #undo(error: DwcpError): Effects {
-    const mayBeUp = this.#adoptee.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
+    const mayBeUp = this.#adoptedVm.isDomain && error.code === 'ERR_DWCP_OUTCOME_UNKNOWN';
     if (!this.#isKnownOff || mayBeUp) return this.#finish(failed(error));
     return [{ type: 'unregister', epoch: this.#epoch }, ...this.#finish(failed(error))];
   }
@@ -207,22 +215,26 @@ function entryOf(
   );
 }
 
-export function guestState(message: string): DwcpError {
+export function guestStateError(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', message, {
     hint: 'See the state of the VM with: dwcp vm list',
   });
 }
 
-export function unrecorded(vm: string, host: string): DwcpError {
+export function mayStillRunError(vm: string, host: string): DwcpError {
   const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
   });
 }
 
-function leftRunning(reference: GuestReference, cause: DwcpError, unkilled: DwcpError): DwcpError {
+function processLeftRunningError(
+  reference: GuestReference,
+  cause: DwcpError,
+  killError: DwcpError,
+): DwcpError {
   const { name, pid } = reference;
-  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${unkilled.message}`;
+  const what = `${cause.message}; the process of "${name}" (pid ${pid}) could not be killed: ${killError.message}`;
   return new DwcpError(cause.code, what, {
     hint: `Kill that process, and then run: dwcp vm stop ${shellQuote(name)} --already-off`,
     cause,

@@ -8,7 +8,7 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { refusalOfLoggedWriter } from './disk-writers.ts';
-import { drained, shuttingDown } from './errors.ts';
+import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 import { isRestartWanted } from './restart/wanted.ts';
 
@@ -16,8 +16,8 @@ import { isRestartWanted } from './restart/wanted.ts';
  * The action that boots the VM from `spec`. It notes the current version of the VM's definition and
  * disks, so that a later change can be detected; `spec` must have been made from that version.
  */
-export function bootAction(vm: string, spec: StoredSpec, known: HostKnowledge): BootAction {
-  return { type: 'boot', spec, version: known.bootVersion(vm) };
+export function bootAction(vm: string, spec: StoredSpec, knowledge: HostKnowledge): BootAction {
+  return { type: 'boot', spec, version: knowledge.bootVersion(vm) };
 }
 
 /** Why this host takes no VM now, or null if it does. */
@@ -26,8 +26,8 @@ export function refusalOfHost({
   isDrained,
   isShuttingDown,
 }: HostKnowledge): DwcpError | null {
-  if (isShuttingDown()) return shuttingDown(self);
-  return isDrained(self) ? drained(self) : null;
+  if (isShuttingDown()) return hostShuttingDownError(self);
+  return isDrained(self) ? hostDrainedError(self) : null;
 }
 
 /**
@@ -37,21 +37,21 @@ export function refusalOfHost({
 export function refusalToOpen(
   vm: string,
   { spec, version, isRestart }: BootAction,
-  known: HostKnowledge,
+  knowledge: HostKnowledge,
 ): DwcpError | null {
   // A failover that has claimed its VM goes on, because nobody would start that VM otherwise.
-  const isClaimed = known.log().get(vm)?.by.type === 'claimed';
-  const closed = refusalOfHost(known);
-  if (closed !== null && !isClaimed) return closed;
-  if (isRestart && !isRestartWanted(vm, known)) return notWanted(vm);
-  if (known.bootVersion(vm) === version) return refusalOfLoggedWriter(vm, spec, known);
-  const what = `the definition or the disks of "${vm}" changed while "${known.self}" was starting it`;
+  const isClaimed = knowledge.log().get(vm)?.by.type === 'claimed';
+  const hostRefusal = refusalOfHost(knowledge);
+  if (hostRefusal !== null && !isClaimed) return hostRefusal;
+  if (isRestart && !isRestartWanted(vm, knowledge)) return restartNoLongerWantedError(vm);
+  if (knowledge.bootVersion(vm) === version) return refusalOfLoggedWriter(vm, spec, knowledge);
+  const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
   });
 }
 
-export function notWanted(vm: string): DwcpError {
+export function restartNoLongerWantedError(vm: string): DwcpError {
   const what = `"${vm}" was stopped or started elsewhere during its restart`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'See where the VM is with: dwcp vm list --all',

@@ -2,12 +2,12 @@
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { type Cluster, hostOf, hostOfVm, type VmFacts } from '../placement/cluster.ts';
-import { conflict } from '../placement/conflict.ts';
-import { verdictsOnStart } from '../placement/verdicts.ts';
-import { drained, shuttingDown } from './errors.ts';
+import { smallestConflictingRuleSet } from '../placement/conflict.ts';
+import { rankHostsForStart } from '../placement/verdicts.ts';
+import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
-export interface HostWish {
+export interface HostPreference {
   readonly wanted?: string | undefined;
   readonly avoided?: readonly string[];
   /** Chosen only if no other host can run the VM. */
@@ -18,7 +18,11 @@ export interface HostWish {
  * Refuses a start that could create a second copy. Returns null if no host has a process of the VM
  * and its `owner`, if any, is reachable.
  */
-export function secondCopy(vm: string, owner: string | null, cluster: Cluster): DwcpError | null {
+export function secondCopyRefusal(
+  vm: string,
+  owner: string | null,
+  cluster: Cluster,
+): DwcpError | null {
   const running = hostOfVm(cluster, vm);
   if (running !== undefined) {
     return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" runs on "${running.name}" already`, {
@@ -40,15 +44,17 @@ export function secondCopy(vm: string, owner: string | null, cluster: Cluster): 
 export function chooseHost(
   vm: VmFacts,
   cluster: Cluster,
-  { wanted, avoided, lastResort }: HostWish,
+  { wanted, avoided, lastResort }: HostPreference,
   { bootSpec }: Pick<HostKnowledge, 'bootSpec'>,
 ): Outcome<string> {
-  const hosts = verdictsOnStart(vm, cluster).filter(
+  const hosts = rankHostsForStart(vm, cluster).filter(
     ({ host }) => host === (wanted ?? host) && !avoided?.includes(host),
   );
-  if (hosts.length === 0 && wanted !== undefined) return failed(absent(wanted));
-  if (wanted !== undefined && cluster.drained?.includes(wanted)) return failed(drained(wanted));
-  if (wanted && cluster.shuttingDown?.includes(wanted)) return failed(shuttingDown(wanted));
+  if (hosts.length === 0 && wanted !== undefined) return failed(hostUnreachableError(wanted));
+  if (wanted !== undefined && cluster.drained?.includes(wanted))
+    return failed(hostDrainedError(wanted));
+  if (wanted && cluster.shuttingDown?.includes(wanted))
+    return failed(hostShuttingDownError(wanted));
   const allowed = hosts.filter(({ refusals }) => refusals.every(({ rule }) => rule === 'reserve'));
   allowed.sort((a, b) => Number(a.host === lastResort) - Number(b.host === lastResort));
   let unbootable: DwcpError | null = null;
@@ -59,7 +65,7 @@ export function chooseHost(
   }
   if (unbootable !== null) return failed(unbootable);
   const refusals = hosts.flatMap((verdict) => verdict.refusals);
-  const what = `no host can run "${vm.name}" because of the placement rules: ${conflict(refusals).join(' and ')}`;
+  const what = `no host can run "${vm.name}" because of the placement rules: ${smallestConflictingRuleSet(refusals).join(' and ')}`;
   const reasons = refusals.slice(0, 5).map(({ host, reason }) => `On ${host}, ${reason}.`);
   if (refusals.some(({ rule }) => rule === 'room'))
     reasons.push(
@@ -68,7 +74,7 @@ export function chooseHost(
   return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint: reasons.join(' ') }));
 }
 
-function absent(host: string): DwcpError {
+function hostUnreachableError(host: string): DwcpError {
   const hint = 'See which hosts are reachable with: dwcp status';
   return new DwcpError(
     'ERR_DWCP_PEER_UNREACHABLE',

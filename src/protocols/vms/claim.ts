@@ -45,7 +45,7 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'answers'> {
   /** This host's process of the VM. */
   readonly guest: () => { readonly migrationId: string | null } | undefined;
   /** The PID of a process of the VM that has not responded since this agent started. */
-  readonly silentPid: () => number | undefined;
+  readonly unresponsivePid: () => number | undefined;
   /** The program that embeds dwcp here has to prepare for a VM before it runs. */
   readonly needsPreparation?: () => boolean;
   /** The VM's outgoing migration on this host, if any. */
@@ -81,10 +81,10 @@ export type ClaimEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'finish'; readonly result: ClaimResult };
 
-export type CopyFate = 'none' | 'resumed' | 'undecided';
+export type FrozenCopyOutcome = 'none' | 'resumed' | 'undecided';
 
 export type ClaimResult =
-  | { readonly type: 'claimed'; readonly epoch: number; readonly copy: CopyFate }
+  | { readonly type: 'claimed'; readonly epoch: number; readonly copy: FrozenCopyOutcome }
   /**
    * An earlier `dwcp vm claim` left a stopped process of the VM waiting for `--resume-copy` or
    * `--discard-copy`, and this command gives neither option.
@@ -114,7 +114,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class Claim {
   readonly #request: ClaimRequest;
-  readonly #known: ClaimKnowledge;
+  readonly #knowledge: ClaimKnowledge;
   readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
   /** The VM's owner and epoch in the replicated log when the operator's command arrived. */
   readonly #entry: VmOwnership | null;
@@ -123,38 +123,39 @@ export class Claim {
    * proposed.
    */
   #migrationId: string | null = null;
-  #isFormerOwnerHeard = false;
+  #hasFormerOwnerAnswered = false;
   #isPrepared = false;
 
-  constructor(request: ClaimRequest, known: ClaimKnowledge) {
+  constructor(request: ClaimRequest, knowledge: ClaimKnowledge) {
     this.#request = request;
-    this.#known = known;
-    this.#entry = known.entry();
+    this.#knowledge = knowledge;
+    this.#entry = knowledge.entry();
   }
 
   step(input: ClaimInput): readonly ClaimEffect[] {
-    if (input.type === 'answered') return this.#answered(input.outcome);
-    if (input.type === 'prepared') return this.#prepared(input.outcome, input.nowUs);
+    if (input.type === 'answered') return this.#onLogAnswer(input.outcome);
+    if (input.type === 'prepared') return this.#onPrepared(input.outcome, input.nowUs);
     if (input.type === 'formerOwnerHeard') {
-      this.#isFormerOwnerHeard = true;
+      this.#hasFormerOwnerAnswered = true;
       return [];
     }
     if (!this.#phases.is('new', 'awaitingOwner', 'prepared')) return [];
-    const entry = this.#known.entry();
+    const entry = this.#knowledge.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
     // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
     // since.
     if (entry.epoch !== this.#entry?.epoch) return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerHeard') return this.#refuse({ type: 'ownerAnswers' }, entry);
-    const isChoice = entry.owner === this.#known.self && this.#known.source()?.copy === 'undecided';
-    return isChoice ? this.#choose(entry) : this.#review(entry, input.nowUs);
+    const isChoice =
+      entry.owner === this.#knowledge.self && this.#knowledge.source()?.copy === 'undecided';
+    return isChoice ? this.#applyOperatorChoice(entry) : this.#checkClaim(entry, input.nowUs);
   }
 
   /**
    * Handles a repeated `dwcp vm claim`. The first one took the VM back but left its stopped process
    * on this host waiting; this one resumes or discards that process.
    */
-  #choose({ epoch }: VmOwnership): readonly ClaimEffect[] {
+  #applyOperatorChoice({ epoch }: VmOwnership): readonly ClaimEffect[] {
     const { choice } = this.#request;
     if (choice === null) return this.#finish({ type: 'choiceMissing' });
     const isResumed = choice === 'resume';
@@ -163,18 +164,18 @@ export class Claim {
     return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
   }
 
-  #review(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
-    const { self, answers } = this.#known;
+  #checkClaim(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
+    const { self, answers } = this.#knowledge;
     const { from, untilUs } = this.#request;
     const copy = this.#committedSource(entry)?.copy ?? null;
     const refusal = claimRefusal({
       self,
       entry,
-      history: this.#known.history(),
+      history: this.#knowledge.history(),
       from,
       // A link still appears connected for seconds after its peer died, so only a ping proves that
       // the former owner is back.
-      answers: (host) => (host === entry.owner || this.#isFormerOwnerHeard) && answers(host),
+      answers: (host) => (host === entry.owner || this.#hasFormerOwnerAnswered) && answers(host),
       copy,
     });
     if (refusal === null) return this.#propose(entry);
@@ -187,8 +188,8 @@ export class Claim {
   }
 
   #propose(entry: VmOwnership): readonly ClaimEffect[] {
-    const { self: host, guest, silentPid } = this.#known;
-    const pid = silentPid();
+    const { self: host, guest, unresponsivePid } = this.#knowledge;
+    const pid = unresponsivePid();
     if (pid !== undefined) return this.#finish({ type: 'silentCopyHere', pid });
     if (guest()?.migrationId === null) return this.#finish({ type: 'oldCopyHere', entry });
     const source = this.#committedSource(entry);
@@ -207,7 +208,7 @@ export class Claim {
 
   /** Only a claim that resumes a frozen copy lets the VM run. After any other, a start has to. */
   #mustPrepare(): boolean {
-    const { guest, needsPreparation } = this.#known;
+    const { guest, needsPreparation } = this.#knowledge;
     return !this.#isPrepared && guest() !== undefined && needsPreparation?.() === true;
   }
 
@@ -217,7 +218,7 @@ export class Claim {
   }
 
   /** A refusal changes nothing, so the claim can be repeated. Consent may have taken long. */
-  #prepared(outcome: Outcome<void>, nowUs: number): readonly ClaimEffect[] {
+  #onPrepared(outcome: Outcome<void>, nowUs: number): readonly ClaimEffect[] {
     if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
     this.#isPrepared = true;
     this.#phases.enter('prepared');
@@ -228,17 +229,18 @@ export class Claim {
    * Handles the replicated log's answer to the claim. If it was accepted, this host owns the VM,
    * and a copy that a migration left frozen here may run again.
    */
-  #answered(outcome: Outcome<OwnershipAnswer>): readonly ClaimEffect[] {
+  #onLogAnswer(outcome: Outcome<OwnershipAnswer>): readonly ClaimEffect[] {
     if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
     const answer = outcome.value;
     if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
-    const source = this.#known.source();
+    const source = this.#knowledge.source();
     // This host may still have a stopped process of the VM from migrating it away. It may be
     // resumed only if that migration went to the owner that is now dead. An earlier migration
     // destroys its own process when it sees the takeover in the replicated log.
     const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
     const epoch = answer.vm?.epoch ?? 0;
-    const copy = source === null || isOwnCopy ? this.#fateOf(source?.copy ?? null, epoch) : 'none';
+    const copy =
+      source === null || isOwnCopy ? this.#predictCopyOutcome(source?.copy ?? null, epoch) : 'none';
     const finish = this.#finish({ type: 'claimed', epoch, copy });
     return isOwnCopy ? [{ type: 'tellSource' }, ...finish] : finish;
   }
@@ -248,15 +250,16 @@ export class Claim {
    * will be resumed. That migration makes the actual decision from the same facts, but may not have
    * seen the latest log entries yet.
    */
-  #fateOf(copy: FrozenCopy | null, epoch: number): CopyFate {
-    const hasRunElsewhere = copy !== null && this.#known.history()?.ranEpoch === epoch - 1;
-    if (this.#known.guest() === undefined || copy === 'outdated' || hasRunElsewhere) return 'none';
+  #predictCopyOutcome(copy: FrozenCopy | null, epoch: number): FrozenCopyOutcome {
+    const hasRunElsewhere = copy !== null && this.#knowledge.history()?.ranEpoch === epoch - 1;
+    if (this.#knowledge.guest() === undefined || copy === 'outdated' || hasRunElsewhere)
+      return 'none';
     return isCopyInDoubt(copy) && this.#request.choice !== 'resume' ? 'undecided' : 'resumed';
   }
 
   /** The outgoing migration on this host that gave the VM to its owner, if any. */
   #committedSource({ by }: VmOwnership): ReturnType<ClaimKnowledge['source']> {
-    const source = this.#known.source();
+    const source = this.#knowledge.source();
     return by.type === 'migrated' && by.migrationId === source?.migrationId ? source : null;
   }
 

@@ -1,6 +1,6 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 import type { VmSpec } from '../../ports/vms.ts';
-import { isDomain, needsUpgrade, undefinedVm } from './errors.ts';
+import { isDomain, undefinedVmError, upgradeRequiredRefusal } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -22,25 +22,28 @@ export class Define extends Procedure<Phase, void> {
   readonly #autostart: boolean;
 
   /** `spec` is the VM's new definition; null removes the definition. */
-  constructor(vm: string, spec: VmSpec | null, known: HostKnowledge, autostart = false) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, spec: VmSpec | null, knowledge: HostKnowledge, autostart = false) {
+    super(vm, knowledge, TRANSITIONS);
     this.#spec = spec;
     this.#autostart = autostart;
   }
 
   protected advance(phase: Phase | 'new'): VmEffects<void> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        if (this.#spec === null && !known.isDefined(vm)) return this.fail(undefinedVm(vm));
-        if (known.domains.get(vm) !== null && (this.#spec !== null || known.log().get(vm))) {
+        if (this.#spec === null && !knowledge.isDefined(vm)) return this.fail(undefinedVmError(vm));
+        if (
+          knowledge.domains.get(vm) !== null &&
+          (this.#spec !== null || knowledge.log().get(vm))
+        ) {
           return this.fail(isDomain(vm));
         }
         const put = { type: 'putDefinition', spec: this.#spec } as const;
         if (!this.#autostart) return this.enter('writing', put);
-        const refusal = needsUpgrade('autostart', known.log());
+        const refusal = upgradeRequiredRefusal('autostart', knowledge.log());
         return refusal ? this.fail(refusal) : this.enter('writing', { ...put, autostart: true });
       }
       case 'writing':

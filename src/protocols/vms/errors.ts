@@ -3,7 +3,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 
-export function undefinedVm(vm: string): DwcpError {
+export function undefinedVmError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
     hint: 'See the definitions with "dwcp vm list --defined", and add one with "dwcp vm define".',
   });
@@ -15,9 +15,9 @@ export function isDomain(vm: string): DwcpError {
   });
 }
 
-export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
-  const but = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${but}`, {
+export function unknownVmError(vm: string, silent: readonly string[]): DwcpError {
+  const silentHostsSuffix = silent.length === 0 ? '' : `; ${silent.join(', ')} did not answer`;
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${silentHostsSuffix}`, {
     hint: 'See all VMs with: dwcp vm list --all',
   });
 }
@@ -25,7 +25,7 @@ export function unknownVm(vm: string, silent: readonly string[]): DwcpError {
 /** The `held` of a VM that a host reports before it runs. Other hosts recognise it by this text. */
 export const IS_STARTING = 'the VM is starting';
 
-export function stillStarting(vm: string, host: string, pid: number | null = null): DwcpError {
+export function stillStartingError(vm: string, host: string, pid: number | null = null): DwcpError {
   const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
     hint: `Stop it once it runs.${kill}`,
@@ -36,31 +36,31 @@ export function stillStarting(vm: string, host: string, pid: number | null = nul
  * How long a start or stop waits until this host has applied the change, so that the caller's next
  * command sees it.
  */
-export const APPLIED_WITHIN_MS = 20_000;
+export const APPLY_TIMEOUT_MS = 20_000;
 
-export function notApplied(vm: string, host: string): DwcpError {
+export function notConfirmedError(vm: string, host: string): DwcpError {
   const what = `"${host}" carried out the request for "${vm}", but the cluster did not confirm it to this host in time, so this host may still show the old state of the VM`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check the VM and the quorum with: dwcp status',
   });
 }
 
-export function drained(host: string): DwcpError {
+export function hostDrainedError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PLACEMENT', `"${host}" is drained, and takes no VMs`, {
     hint: `Choose another host, or end its maintenance with: dwcp host restore ${host}`,
   });
 }
 
-export function shuttingDown(host: string): DwcpError {
+export function hostShuttingDownError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PLACEMENT', `"${host}" is shutting down, and takes no VMs`, {
     hint: 'Choose another host, or wait until it is back. If it stays up, restart its agent.',
   });
 }
 
 /** Refuses a feature that a host of an older release would ignore. Null once all are upgraded. */
-export function needsUpgrade(feature: string, log: OwnershipMachine): DwcpError | null {
+export function upgradeRequiredRefusal(feature: string, log: OwnershipMachine): DwcpError | null {
   if (log.isUpgraded) return null;
-  const hosts = log.upgrade.waitsFor().join(', ') || 'every host';
+  const hosts = log.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
   const what = `${feature} is not available until this release has run on ${hosts}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',

@@ -3,7 +3,7 @@
 import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { Phases, type Transitions } from '../phases.ts';
-import { COMMAND_FAILED } from './fence.ts';
+import { COMMAND_FAILED } from './host-fencer.ts';
 import type { HostKnowledge } from './procedure.ts';
 import { isStopping } from './restart/wanted.ts';
 
@@ -32,38 +32,38 @@ const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
 const ROUNDS_SKIPPED = 5;
 
 export class FailoverQueue {
-  readonly #known: HostKnowledge;
+  readonly #knowledge: HostKnowledge;
   readonly #priorityOf: (vm: string) => VmRules['priority'];
   readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
   #round: string[] = [];
   #rounds = 0;
   /** The VM whose turn it is. */
   #current: string | null = null;
-  readonly #slow = new Set<string>();
+  readonly #slowVms = new Set<string>();
   /** The round from which each host that nobody could fence is tried again. */
   readonly #retryRounds = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
   readonly #obstacles = new Map<string, string>();
 
-  constructor(known: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
-    this.#known = known;
+  constructor(knowledge: HostKnowledge, priorityOf: (vm: string) => VmRules['priority']) {
+    this.#knowledge = knowledge;
     this.#priorityOf = priorityOf;
   }
 
   step(input: QueueInput): readonly QueueEffect[] {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
-    if (input.type === 'slow') return this.#passOver(input.vm);
+    if (input.type === 'slow') return this.#skipSlowVm(input.vm);
     const { vm, outcome } = input;
-    if (this.#slow.delete(vm)) return this.#warning(vm, outcome);
+    if (this.#slowVms.delete(vm)) return this.#warning(vm, outcome);
     this.#phases.enter('idle');
     const isUnfenced = !outcome.ok && outcome.error.code === COMMAND_FAILED;
     const affected = [vm, ...(isUnfenced ? this.#postponeHostOf(vm) : [])];
     return [...affected.flatMap((each) => this.#warning(each, outcome)), ...this.#next()];
   }
 
-  #passOver(vm: string): readonly QueueEffect[] {
+  #skipSlowVm(vm: string): readonly QueueEffect[] {
     if (!this.#phases.is('trying') || vm !== this.#current) return [];
-    this.#slow.add(vm);
+    this.#slowVms.add(vm);
     this.#phases.enter('idle');
     return this.#next();
   }
@@ -78,18 +78,19 @@ export class FailoverQueue {
   }
 
   #ownerOf(vm: string): string {
-    return this.#known.log().get(vm)?.owner ?? '';
+    return this.#knowledge.log().get(vm)?.owner ?? '';
   }
 
   #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
     // If the leader itself is dead, send a request to the log to trigger its replacement. An idle
     // PBFT cluster does not replace a dead primary, and only the primary starts failovers.
-    const { leader } = this.#known.group();
-    if (leader !== null && this.#known.deadHosts().includes(leader)) return [{ type: 'pokeLog' }];
-    const entries = hosts.length === 0 ? [] : this.#known.log().list();
+    const { leader } = this.#knowledge.group();
+    if (leader !== null && this.#knowledge.deadHosts().includes(leader))
+      return [{ type: 'pokeLog' }];
+    const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
     const vms = hosts
       .flatMap((host) => entries.filter(({ owner }) => owner === host))
-      .filter(({ vm }) => !isStopping(vm, this.#known) && !this.#slow.has(vm));
+      .filter(({ vm }) => !isStopping(vm, this.#knowledge) && !this.#slowVms.has(vm));
     if (vms.length === 0) this.#obstacles.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
     this.#rounds += 1;
@@ -104,7 +105,7 @@ export class FailoverQueue {
 
   #next(): readonly QueueEffect[] {
     const vm = this.#round.shift();
-    if (vm === undefined || this.#known.group().leader !== this.#known.self) return [];
+    if (vm === undefined || this.#knowledge.group().leader !== this.#knowledge.self) return [];
     this.#phases.enter('trying');
     this.#current = vm;
     return [{ type: 'failOver', vm }];

@@ -9,9 +9,9 @@ import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { Cluster } from '../placement/cluster.ts';
 import { hostOf } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
-import { secondCopy } from './choice.ts';
-import { COMMAND_FAILED, NO_COMMAND } from './fence.ts';
-import { isRefusedByProgram } from './preparation.ts';
+import { secondCopyRefusal } from './choice.ts';
+import { COMMAND_FAILED, NO_COMMAND } from './host-fencer.ts';
+import { isRefusedByEmbedder } from './preparation.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -23,14 +23,20 @@ import {
 
 type Phase = 'surveying' | 'admitting' | 'makingRoom' | 'vouching' | 'takingOver';
 
-const NEXT_CANDIDATE = ['admitting', 'makingRoom', 'vouching', 'takingOver', 'ended'] as const;
+const NEXT_CANDIDATE_PHASES = [
+  'admitting',
+  'makingRoom',
+  'vouching',
+  'takingOver',
+  'ended',
+] as const;
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['surveying', 'ended'],
   surveying: ['admitting', 'makingRoom', 'ended'],
-  admitting: NEXT_CANDIDATE,
+  admitting: NEXT_CANDIDATE_PHASES,
   makingRoom: ['ended'],
   vouching: ['takingOver', 'ended'],
-  takingOver: NEXT_CANDIDATE,
+  takingOver: NEXT_CANDIDATE_PHASES,
   ended: [],
 };
 
@@ -39,8 +45,8 @@ export class Failover extends Procedure<Phase, void> {
   /** The host that is being asked, and then restarts the VM. */
   #target = '';
 
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
   }
 
   /**
@@ -49,18 +55,18 @@ export class Failover extends Procedure<Phase, void> {
    */
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.#search === null) return super.step(input);
-    if (isRefusedByProgram(input.error)) return this.#answered({ ...input, type: 'refused' });
+    if (isRefusedByEmbedder(input.error)) return this.#onAdmitAnswer({ ...input, type: 'refused' });
     const { code } = input.error;
     const cannotFence =
-      code === NO_COMMAND || (code === COMMAND_FAILED && !trustsPeers(this.known));
+      code === NO_COMMAND || (code === COMMAND_FAILED && !trustsPeers(this.knowledge));
     const isUnfit = cannotFence || code === 'ERR_DWCP_NOT_MOUNTED';
-    return isUnfit ? this.#answered({ ...input, type: 'refused' }) : super.step(input);
+    return isUnfit ? this.#onAdmitAnswer({ ...input, type: 'refused' }) : super.step(input);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
     switch (phase) {
       case 'new': {
-        const needs = this.known.needsOf(this.vm);
+        const needs = this.knowledge.needsOf(this.vm);
         if (!needs.ok) return this.fail(needs.error);
         if (needs.value.diskHost === null) return this.enter('surveying', { type: 'survey' });
         return this.fail(
@@ -75,9 +81,9 @@ export class Failover extends Procedure<Phase, void> {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         return this.#choose(input.cluster);
       case 'admitting':
-        return this.#answered(input);
+        return this.#onAdmitAnswer(input);
       case 'makingRoom':
-        return this.fail(roomMade(this.vm));
+        return this.fail(discardingHeldCopiesError(this.vm));
       case 'vouching':
         return this.#handOver();
       case 'takingOver':
@@ -86,41 +92,44 @@ export class Failover extends Procedure<Phase, void> {
   }
 
   #choose(cluster: Cluster): VmEffects<void> {
-    const { vm, known } = this;
-    const needs = known.needsOf(vm);
+    const { vm, knowledge } = this;
+    const needs = knowledge.needsOf(vm);
     if (!needs.ok) return this.fail(needs.error);
-    const refusal = secondCopy(vm, null, cluster);
+    const refusal = secondCopyRefusal(vm, null, cluster);
     if (refusal !== null) return this.fail(refusal);
     // The destination of an unfinished migration may still have a process under the VM's name. If it
     // does, it refuses to take over.
-    const to = known.log().get(vm)?.migration?.to;
+    const to = knowledge.log().get(vm)?.migration?.to;
     const holdsCopy = to !== undefined && hostOf(cluster, to)?.heldCopies?.[vm] !== undefined;
-    const wish = holdsCopy ? { avoided: [to] } : { lastResort: to };
-    this.#search = new HostSearch(needs.value.facts, cluster, wish, known);
-    return this.#approach(this.#search.next(), cluster);
+    const preference = holdsCopy ? { avoided: [to] } : { lastResort: to };
+    this.#search = new HostSearch(needs.value.facts, cluster, preference, knowledge);
+    return this.#tryCandidate(this.#search.next(), cluster);
   }
 
-  #answered(answer: VmInput): VmEffects<void> {
+  #onAdmitAnswer(answer: VmInput): VmEffects<void> {
     assert(this.#search !== null, 'the search has begun');
-    return this.#approach(this.#search.answered(this.#target, answer), this.#search.cluster);
+    return this.#tryCandidate(
+      this.#search.onAdmitAnswer(this.#target, answer),
+      this.#search.cluster,
+    );
   }
 
-  #approach(candidate: Outcome<Candidate>, cluster: Cluster): VmEffects<void> {
-    if (!candidate.ok) return this.#makeRoom(cluster) ?? this.fail(candidate.error);
-    const { vm, known } = this;
+  #tryCandidate(candidate: Outcome<Candidate>, cluster: Cluster): VmEffects<void> {
+    if (!candidate.ok) return this.#discardHeldCopies(cluster) ?? this.fail(candidate.error);
+    const { vm, knowledge } = this;
     const { host, isChosen } = candidate.value;
     this.#target = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
-    if (trustsPeers(known)) return this.#handOver();
-    const hosts = known.group().voters.filter((voter) => voter !== this.#target);
+    if (trustsPeers(knowledge)) return this.#handOver();
+    const hosts = knowledge.group().voters.filter((voter) => voter !== this.#target);
     const request = { type: 'vouch', vm, heir: this.#target } as const;
     return this.enter('vouching', { type: 'askAll', hosts, request });
   }
 
   /** Has the dead host's held copies discarded, for the next attempt. Null if there are none. */
-  #makeRoom(cluster: Cluster): VmEffects<void> | null {
-    const { vm, known } = this;
-    const ownerOf = (name: string): string | undefined => known.log().get(name)?.owner;
+  #discardHeldCopies(cluster: Cluster): VmEffects<void> | null {
+    const { vm, knowledge } = this;
+    const ownerOf = (name: string): string | undefined => knowledge.log().get(name)?.owner;
     const hosts = cluster.hosts
       .filter(({ heldCopies = {} }) => Object.keys(heldCopies).map(ownerOf).includes(ownerOf(vm)))
       .map(({ name }) => name);
@@ -134,7 +143,7 @@ export class Failover extends Procedure<Phase, void> {
   }
 }
 
-function roomMade(vm: string): DwcpError {
+function discardingHeldCopiesError(vm: string): DwcpError {
   const what = `no host can run "${vm}" yet, so the held migrations of its dead host are being cancelled`;
   return new DwcpError('ERR_DWCP_PLACEMENT', what, {
     hint: 'The failover is tried again shortly.',

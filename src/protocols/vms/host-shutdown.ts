@@ -56,9 +56,9 @@ const REPEAT_US = 3_000_000;
  */
 const GRACE_MAX_US = 30_000_000;
 
-interface Stopping {
-  readonly askedUs: number;
-  ranUs: number;
+interface StopProgress {
+  readonly requestedUs: number;
+  lastRunningUs: number;
 }
 
 export class HostShutdown {
@@ -66,12 +66,12 @@ export class HostShutdown {
   readonly #beganUs: number;
   readonly #timeoutUs: number;
   readonly #graceUs: number;
-  readonly #stopping = new Map<string, Stopping>();
+  readonly #stopping = new Map<string, StopProgress>();
   readonly #killed = new Set<string>();
   /** When each action may be repeated. */
-  readonly #repeatUs = new Map<string, number>();
+  readonly #nextRepeatUs = new Map<string, number>();
   /** Outgoing migrations are cancelled after this. */
-  readonly #leaveUntilUs: number;
+  readonly #evacuationDeadlineUs: number;
   #lastLeavingUs: number;
   #remaining: readonly string[] = [];
 
@@ -82,7 +82,7 @@ export class HostShutdown {
     this.#lastLeavingUs = nowUs;
     this.#timeoutUs = timeoutMs * 1000;
     this.#graceUs = Math.min(GRACE_MAX_US, this.#timeoutUs);
-    this.#leaveUntilUs = nowUs + (migrates ? this.#timeoutUs : this.#graceUs);
+    this.#evacuationDeadlineUs = nowUs + (migrates ? this.#timeoutUs : this.#graceUs);
   }
 
   get progress(): ShutdownProgress {
@@ -96,15 +96,17 @@ export class HostShutdown {
     const names = [...vms.map(({ name }) => name), ...migrations.map(({ vm }) => vm)];
     this.#remaining = [...new Set(names)];
     const cancels = migrations
-      .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#leaveUntilUs)
-      .flatMap(({ migrationId }) => this.#paced({ type: 'cancel', migrationId }, nowUs));
-    const stops = vms.filter((vm) => this.#stays(vm, input)).flatMap((vm) => this.#stop(vm, nowUs));
+      .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#evacuationDeadlineUs)
+      .flatMap(({ migrationId }) => this.#rateLimited({ type: 'cancel', migrationId }, nowUs));
+    const stops = vms
+      .filter((vm) => this.#staysOnHost(vm, input))
+      .flatMap((vm) => this.#stop(vm, nowUs));
     return [...this.#advance(input), ...cancels, ...stops];
   }
 
   #advance({ nowUs, migrations, planned }: ShutdownInput): readonly ShutdownEffect[] {
     const isEmpty = this.#remaining.length === 0;
-    const isLate = nowUs >= this.#leaveUntilUs + this.#timeoutUs + this.#graceUs;
+    const isLate = nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#graceUs;
     switch (this.#phases.current) {
       case 'announcing':
         if (isEmpty) return this.#enter('stopping');
@@ -113,7 +115,7 @@ export class HostShutdown {
       case 'evacuating': {
         const isBusy = planned === 'planning' || migrations.some(({ isLeaving }) => isLeaving);
         if (isBusy) this.#lastLeavingUs = nowUs;
-        const untilUs = Math.min(this.#leaveUntilUs, this.#lastLeavingUs + this.#graceUs);
+        const untilUs = Math.min(this.#evacuationDeadlineUs, this.#lastLeavingUs + this.#graceUs);
         if (nowUs < untilUs && (planned === 'planning' || planned.length > 0)) return [];
         return this.#enter('stopping', { type: 'endEvacuation' });
       }
@@ -127,21 +129,21 @@ export class HostShutdown {
   }
 
   /** A frozen VM is never touched: only its migration's outcome says whether it may run. */
-  #stays({ name, state }: LocalVm, { migrations, planned }: ShutdownInput): boolean {
+  #staysOnHost({ name, state }: LocalVm, { migrations, planned }: ShutdownInput): boolean {
     if (state === 'other') return false;
     if (this.#phases.is('announcing') || migrations.some(({ vm }) => vm === name)) return false;
     return !this.#phases.is('evacuating') || (planned !== 'planning' && !planned.includes(name));
   }
 
   #stop({ name: vm, state }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
-    const stopping = this.#stopping.get(vm) ?? { askedUs: nowUs, ranUs: nowUs };
+    const stopping = this.#stopping.get(vm) ?? { requestedUs: nowUs, lastRunningUs: nowUs };
     this.#stopping.set(vm, stopping);
-    if (state === 'running') stopping.ranUs = nowUs;
-    const isLate = nowUs >= stopping.askedUs + this.#timeoutUs;
-    if (!isLate && nowUs < stopping.ranUs + this.#graceUs) {
-      return this.#paced({ type: state === 'paused' ? 'resume' : 'pressButton', vm }, nowUs);
+    if (state === 'running') stopping.lastRunningUs = nowUs;
+    const isLate = nowUs >= stopping.requestedUs + this.#timeoutUs;
+    if (!isLate && nowUs < stopping.lastRunningUs + this.#graceUs) {
+      return this.#rateLimited({ type: state === 'paused' ? 'resume' : 'pressButton', vm }, nowUs);
     }
-    const kill = this.#paced({ type: 'kill', vm }, nowUs);
+    const kill = this.#rateLimited({ type: 'kill', vm }, nowUs);
     if (this.#killed.has(vm)) return kill;
     this.#killed.add(vm);
     const why = isLate
@@ -150,10 +152,10 @@ export class HostShutdown {
     return [{ type: 'log', vm, message: `"${vm}" ${why}, so it is killed` }, ...kill];
   }
 
-  #paced(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
+  #rateLimited(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
     const key = JSON.stringify(action);
-    if (nowUs < (this.#repeatUs.get(key) ?? nowUs)) return [];
-    this.#repeatUs.set(key, nowUs + REPEAT_US);
+    if (nowUs < (this.#nextRepeatUs.get(key) ?? nowUs)) return [];
+    this.#nextRepeatUs.set(key, nowUs + REPEAT_US);
     return [action];
   }
 

@@ -6,7 +6,7 @@ const HINT = 'Choose another host, or remove the cause on that one.';
 const WHY_LENGTH_MAX = 1_000;
 
 /** It has the code of a failed admission check, after which a drain tries another host. */
-export function refusedByProgram(
+export function embedderRefusalError(
   vm: string,
   host: string,
   why: string,
@@ -21,6 +21,6 @@ export function refusedByProgram(
 }
 
 /** If true, that host has started no process of the VM. */
-export function isRefusedByProgram({ code, hint }: DwcpError): boolean {
+export function isRefusedByEmbedder({ code, hint }: DwcpError): boolean {
   return code === 'ERR_DWCP_INCOMPATIBLE' && hint === HINT;
 }

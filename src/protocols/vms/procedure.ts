@@ -81,7 +81,7 @@ export interface VmNeeds {
   readonly home?: string | null;
 }
 
-interface MeantEpoch {
+interface IntendedEpoch {
   /**
    * The VM's ownership epoch when the operator gave the command, so that a delayed request cannot
    * affect a later run of the VM. Older releases neither send nor check it.
@@ -100,7 +100,7 @@ export type VmRequest =
    * Asks the receiver to give up its ownership of a VM. An operator has asserted that the VM does
    * not run there, so the receiver complies even if it cannot confirm that.
    */
-  | ({ readonly type: 'alreadyOff'; readonly vm: string } & MeantEpoch)
+  | ({ readonly type: 'alreadyOff'; readonly vm: string } & IntendedEpoch)
   | { readonly type: 'start'; readonly vm: string }
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
@@ -128,7 +128,7 @@ export type VmRequest =
    * log that the host named in this request may take over the VM.
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
-  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & MeantEpoch);
+  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & IntendedEpoch);
 
 /**
  * Proof that `owner` was powered off: a fencing command succeeded while `owner` had the
@@ -243,13 +243,13 @@ export interface VmCore<Result> {
  */
 export abstract class Procedure<Phase extends string, Result> implements VmCore<Result> {
   readonly vm: string;
-  protected readonly known: HostKnowledge;
+  protected readonly knowledge: HostKnowledge;
   readonly #phases: Phases<Phase | 'new' | 'ended'>;
   #isWritingDefinition = false;
 
-  constructor(vm: string, known: HostKnowledge, transitions: ProcedureTransitions<Phase>) {
+  constructor(vm: string, knowledge: HostKnowledge, transitions: ProcedureTransitions<Phase>) {
     this.vm = vm;
-    this.known = known;
+    this.knowledge = knowledge;
     this.#phases = new Phases(new.target.name, transitions, 'new');
   }
 
@@ -262,11 +262,11 @@ export abstract class Procedure<Phase extends string, Result> implements VmCore<
     assert(phase !== 'ended', 'a procedure that has ended gets no input');
     if (input.type !== 'failed') return this.advance(phase, input);
     const isOvertaken = this.#isWritingDefinition && input.error.code === 'ERR_DWCP_USAGE';
-    return isOvertaken ? this.overtaken(input.error) : this.fail(input.error);
+    return isOvertaken ? this.onDefinitionConflict(input.error) : this.fail(input.error);
   }
 
   /** Another write of the VM's definition came first. A procedure may override this to try again. */
-  protected overtaken(error: DwcpError): VmEffects<Result> {
+  protected onDefinitionConflict(error: DwcpError): VmEffects<Result> {
     return this.fail(error);
   }
 

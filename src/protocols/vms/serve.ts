@@ -7,7 +7,7 @@ import { bootAction } from './boot.ts';
 import { FindWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
 import { Reconcile } from './domains/reconcile.ts';
-import { APPLIED_WITHIN_MS } from './errors.ts';
+import { APPLY_TIMEOUT_MS } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -25,51 +25,51 @@ import { DropCopies, FenceForPeer, Takeover, Vouch } from './takeover.ts';
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
  * request may be served.
  */
-export function refusalOfPeer({ type, vm }: VmRequest, known: HostKnowledge): DwcpError | null {
+export function refusalOfPeer({ type, vm }: VmRequest, knowledge: HostKnowledge): DwcpError | null {
   const isProvenHere =
     type === 'admit' || type === 'inherit' || type === 'vouch' || type === 'dropCopies';
-  if (isProvenHere || trustsPeers(known)) return null;
-  const what = `"${known.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
+  if (isProvenHere || trustsPeers(knowledge)) return null;
+  const what = `"${knowledge.self}" accepts no requests from other hosts while the cluster runs pbft (Byzantine fault tolerance), so that one compromised host cannot start or stop VMs on another`;
   // A start that needs the name back cannot simply run here, because the disks may be elsewhere.
   const hint =
     type === 'giveUp'
-      ? `The cluster lists "${vm}" on ${known.self}. To start it elsewhere, look for its process on ${known.self}, and adopt or kill it. Once no process is left, run there: dwcp vm stop ${shellQuote(vm)} --already-off`
-      : `Run the command through the agent of ${known.self}.`;
+      ? `The cluster lists "${vm}" on ${knowledge.self}. To start it elsewhere, look for its process on ${knowledge.self}, and adopt or kill it. Once no process is left, run there: dwcp vm stop ${shellQuote(vm)} --already-off`
+      : `Run the command through the agent of ${knowledge.self}.`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }
 
-export function procedureFor(request: VmRequest, known: HostKnowledge): VmCore<unknown> {
+export function procedureFor(request: VmRequest, knowledge: HostKnowledge): VmCore<unknown> {
   switch (request.type) {
     case 'admit':
-      return new CheckBoot(request.vm, known);
+      return new CheckBoot(request.vm, knowledge);
     case 'start':
-      return new Boot(request.vm, known);
+      return new Boot(request.vm, knowledge);
     case 'restart':
-      return new Restart(request.vm, known);
+      return new Restart(request.vm, knowledge);
     case 'guard':
-      return new GuardDomain(request.vm, request.uuid, request.adopter, known);
+      return new GuardDomain(request.vm, request.uuid, request.adopter, knowledge);
     case 'findWriters':
-      return new FindWriters(request, known);
+      return new FindWriters(request, knowledge);
     case 'follow':
-      return new Reconcile(request.vm, known);
+      return new Reconcile(request.vm, knowledge);
     case 'inherit':
-      return new Takeover(request.vm, known);
+      return new Takeover(request.vm, knowledge);
     case 'fence':
-      return new FenceForPeer(request.vm, known);
+      return new FenceForPeer(request.vm, knowledge);
     case 'vouch':
-      return new Vouch(request.vm, request.heir, known);
+      return new Vouch(request.vm, request.heir, knowledge);
     case 'dropCopies':
-      return new DropCopies(request.vm, known);
+      return new DropCopies(request.vm, knowledge);
     case 'stop':
     case 'giveUp':
     case 'alreadyOff':
-      return new Shutdown(request, known);
+      return new Shutdown(request, knowledge);
   }
 }
 
 type BootPhase = 'catchingUp' | 'booting';
 
-const BOOT: ProcedureTransitions<BootPhase> = {
+const BOOT_TRANSITIONS: ProcedureTransitions<BootPhase> = {
   new: ['catchingUp'],
   catchingUp: ['booting', 'ended'],
   booting: ['ended'],
@@ -81,8 +81,8 @@ const BOOT: ProcedureTransitions<BootPhase> = {
  * boot from a definition or from disks that were replaced before the request.
  */
 class Boot extends Procedure<BootPhase, void> {
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, BOOT);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, BOOT_TRANSITIONS);
   }
 
   protected advance(phase: BootPhase | 'new'): VmEffects<void> {
@@ -90,9 +90,9 @@ class Boot extends Procedure<BootPhase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const spec = this.known.bootSpec(this.vm, this.known.self);
+        const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', bootAction(this.vm, spec.value, this.known));
+        return this.enter('booting', bootAction(this.vm, spec.value, this.knowledge));
       }
       case 'booting':
         return this.succeed();
@@ -103,7 +103,7 @@ class Boot extends Procedure<BootPhase, void> {
 type ShutdownPhase = 'catchingUp' | 'noting' | 'logging' | 'stopping' | 'unregistering';
 type ShutdownRequest = Extract<VmRequest, { readonly type: 'stop' | 'giveUp' | 'alreadyOff' }>;
 
-const SHUTDOWN: ProcedureTransitions<ShutdownPhase> = {
+const SHUTDOWN_TRANSITIONS: ProcedureTransitions<ShutdownPhase> = {
   new: ['catchingUp', 'stopping', 'unregistering', 'ended'],
   catchingUp: ['noting', 'ended'],
   noting: ['logging', 'unregistering', 'ended'],
@@ -120,27 +120,28 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   readonly #request: ShutdownRequest;
   #lastEpoch = 0;
 
-  constructor(request: ShutdownRequest, known: HostKnowledge) {
-    super(request.vm, known, SHUTDOWN);
+  constructor(request: ShutdownRequest, knowledge: HostKnowledge) {
+    super(request.vm, knowledge, SHUTDOWN_TRANSITIONS);
     this.#request = request;
   }
 
   protected advance(phase: ShutdownPhase | 'new'): VmEffects<void> {
     if (phase === 'stopping' || phase === 'unregistering') return this.succeed();
     const request = this.#request;
-    const meant = request.type === 'giveUp' ? undefined : request.epoch;
-    const epoch = this.known.log().get(this.vm)?.epoch ?? 0;
+    const intendedEpoch = request.type === 'giveUp' ? undefined : request.epoch;
+    const epoch = this.knowledge.log().get(this.vm)?.epoch ?? 0;
     // A delayed request must not stop a later run of the VM.
-    if (meant !== undefined && meant < epoch) return this.fail(overtaken(this.vm));
+    if (intendedEpoch !== undefined && intendedEpoch < epoch)
+      return this.fail(stopSupersededError(this.vm));
     // A VM that has ended here may run elsewhere by now, which only the current log can tell.
     const isOff = this.#hasEnded() || phase === 'noting' || phase === 'logging';
     if (phase === 'new' && isOff) return this.enter('catchingUp', { type: 'catchUp' });
-    if (phase === 'catchingUp' && !isOff) return this.fail(overtaken(this.vm));
+    if (phase === 'catchingUp' && !isOff) return this.fail(stopSupersededError(this.vm));
     if (phase === 'catchingUp') {
-      this.#lastEpoch = this.known.log().histories.get(this.vm)?.lastEpoch ?? 0;
+      this.#lastEpoch = this.knowledge.log().histories.get(this.vm)?.lastEpoch ?? 0;
       return this.enter('noting', { type: 'noteStop', epoch: this.#lastEpoch });
     }
-    if (phase === 'noting' && this.known.log().upgrade.isLatest) return this.#logStop();
+    if (phase === 'noting' && this.knowledge.log().upgrade.isLatest) return this.#logStop();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
@@ -150,18 +151,20 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
 
   /** Another host may be the one that restarts the VM. */
   #logStop(): VmEffects<void> {
-    const run = { vm: this.vm, host: this.known.self, epoch: this.#lastEpoch };
+    const run = { vm: this.vm, host: this.knowledge.self, epoch: this.#lastEpoch };
     const command = { type: 'ended', ...run, ending: 'stopped', bootId: null } as const;
-    return this.enter('logging', { type: 'propose', command, timeoutMs: APPLIED_WITHIN_MS });
+    return this.enter('logging', { type: 'propose', command, timeoutMs: APPLY_TIMEOUT_MS });
   }
 
   #hasEnded(): boolean {
-    const { vm, known } = this;
-    return this.#request.type !== 'giveUp' && !known.hasProcess(vm) && awaitsStop(vm, known);
+    const { vm, knowledge } = this;
+    return (
+      this.#request.type !== 'giveUp' && !knowledge.hasProcess(vm) && awaitsStop(vm, knowledge)
+    );
   }
 }
 
-function overtaken(vm: string): DwcpError {
+function stopSupersededError(vm: string): DwcpError {
   const what = `"${vm}" was restarted or migrated while the request to stop it was under way`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Repeat the command if it still applies.',

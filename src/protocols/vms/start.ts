@@ -5,10 +5,10 @@ import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, hostOf } from '../placement/cluster.ts';
 import { type Candidate, HostSearch } from './admission.ts';
-import { notWanted } from './boot.ts';
-import { secondCopy } from './choice.ts';
-import { APPLIED_WITHIN_MS, notApplied } from './errors.ts';
-import { isRefusedByProgram } from './preparation.ts';
+import { restartNoLongerWantedError } from './boot.ts';
+import { secondCopyRefusal } from './choice.ts';
+import { APPLY_TIMEOUT_MS, notConfirmedError } from './errors.ts';
+import { isRefusedByEmbedder } from './preparation.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -42,7 +42,7 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 export class Start extends Procedure<Phase, VmPlace> {
   /** The host that was told to boot the VM, if it came to that. */
-  bootedOn: string | null = null;
+  bootHost: string | null = null;
   readonly #wanted: string | undefined;
   readonly #failedOn: readonly string[] | undefined;
   #search: HostSearch | null = null;
@@ -56,30 +56,32 @@ export class Start extends Procedure<Phase, VmPlace> {
   constructor(
     vm: string,
     wanted: string | undefined,
-    known: HostKnowledge,
+    knowledge: HostKnowledge,
     failedOn?: readonly string[],
   ) {
-    super(vm, known, TRANSITIONS);
+    super(vm, knowledge, TRANSITIONS);
     this.#wanted = wanted;
     this.#failedOn = failedOn;
   }
 
   /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
   override step(input: VmInput): VmEffects<VmPlace> {
-    if (input.type !== 'failed' || this.#search === null || !isRefusedByProgram(input.error))
+    if (input.type !== 'failed' || this.#search === null || !isRefusedByEmbedder(input.error))
       return super.step(input);
-    return this.#approach(this.#search.answered(this.#host, { ...input, type: 'refused' }));
+    return this.#tryCandidate(
+      this.#search.onAdmitAnswer(this.#host, { ...input, type: 'refused' }),
+    );
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<VmPlace> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     const host = this.#host;
     switch (phase) {
       case 'new':
       case 'following':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const needs = known.needsOf(vm);
+        const needs = knowledge.needsOf(vm);
         return needs.ok ? this.enter('surveying', { type: 'survey' }) : this.fail(needs.error);
       }
       case 'surveying':
@@ -87,24 +89,24 @@ export class Start extends Procedure<Phase, VmPlace> {
         return this.#choose(input.cluster);
       case 'admitting':
         assert(this.#search !== null, 'the search has begun');
-        return this.#approach(this.#search.answered(host, input));
+        return this.#tryCandidate(this.#search.onAdmitAnswer(host, input));
       case 'freeingName':
         return this.#boot();
       case 'booting':
         if (this.#isApplied()) return this.succeed({ vm, host });
-        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLIED_WITHIN_MS });
+        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
       case 'awaitingLog':
         if (this.#isApplied()) return this.succeed({ vm, host });
-        return input.type === 'timeout' ? this.fail(notApplied(vm, host)) : [];
+        return input.type === 'timeout' ? this.fail(notConfirmedError(vm, host)) : [];
     }
   }
 
   #choose(cluster: Cluster): VmEffects<VmPlace> {
-    const { vm, known } = this;
-    const needs = known.needsOf(vm);
+    const { vm, knowledge } = this;
+    const needs = knowledge.needsOf(vm);
     if (!needs.ok) return this.fail(needs.error);
-    const owner = known.log().get(vm)?.owner ?? null;
-    const refusal = secondCopy(vm, owner, cluster);
+    const owner = knowledge.log().get(vm)?.owner ?? null;
+    const refusal = secondCopyRefusal(vm, owner, cluster);
     if (refusal !== null) return this.fail(refusal);
     const { facts, diskHost, home } = needs.value;
     if (home && !this.#hasFollowed && hostOf(cluster, home) !== undefined) {
@@ -113,30 +115,37 @@ export class Start extends Procedure<Phase, VmPlace> {
       const request = { type: 'follow', vm } as const;
       return this.enter('following', { type: 'askAll', hosts: [home], request });
     }
-    const wanted = this.#wanted ?? (trustsPeers(known) ? (diskHost ?? undefined) : known.self);
+    const wanted =
+      this.#wanted ?? (trustsPeers(knowledge) ? (diskHost ?? undefined) : knowledge.self);
     this.#owner = owner;
-    this.#search = new HostSearch(facts, cluster, { wanted, avoided: this.#failedOn ?? [] }, known);
-    return this.#approach(this.#search.next());
+    this.#search = new HostSearch(
+      facts,
+      cluster,
+      { wanted, avoided: this.#failedOn ?? [] },
+      knowledge,
+    );
+    return this.#tryCandidate(this.#search.next());
   }
 
-  #approach(candidate: Outcome<Candidate>): VmEffects<VmPlace> {
+  #tryCandidate(candidate: Outcome<Candidate>): VmEffects<VmPlace> {
     if (!candidate.ok) return this.fail(candidate.error);
     const { host, isChosen } = candidate.value;
     this.#host = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
     const [vm, owner] = [this.vm, this.#owner];
-    if (this.#failedOn && !isRestartWanted(vm, this.known)) return this.fail(notWanted(vm));
+    if (this.#failedOn && !isRestartWanted(vm, this.knowledge))
+      return this.fail(restartNoLongerWantedError(vm));
     if (owner === null || owner === this.#host) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });
   }
 
   #boot(): VmEffects<VmPlace> {
-    this.bootedOn = this.#host;
+    this.bootHost = this.#host;
     const request = { type: this.#failedOn ? 'restart' : 'start', vm: this.vm } as const;
     return this.enter('booting', { type: 'ask', host: this.#host, request });
   }
 
   #isApplied(): boolean {
-    return this.known.log().get(this.vm)?.owner === this.#host;
+    return this.knowledge.log().get(this.vm)?.owner === this.#host;
   }
 }

@@ -7,8 +7,14 @@ import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { secondCopy } from './choice.ts';
-import { APPLIED_WITHIN_MS, IS_STARTING, notApplied, stillStarting, unknownVm } from './errors.ts';
+import { secondCopyRefusal } from './choice.ts';
+import {
+  APPLY_TIMEOUT_MS,
+  IS_STARTING,
+  notConfirmedError,
+  stillStartingError,
+  unknownVmError,
+} from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -18,7 +24,7 @@ import {
   type VmInput,
   type VmRequest,
 } from './procedure.ts';
-import { awaitsStop, isStopping, lastEnd } from './restart/wanted.ts';
+import { awaitsStop, isStopping, lastRunEnd } from './restart/wanted.ts';
 
 type Phase = 'searching' | 'surveying' | 'stopping' | 'awaitingLog';
 
@@ -39,8 +45,8 @@ export class Stop extends Procedure<Phase, VmPlace> {
   /** The owner is away, but had reported that the VM ended. So only its wanted state is left to change. */
   #isOwnerAway = false;
 
-  constructor(vm: string, options: StopOptions, known: HostKnowledge) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, options: StopOptions, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
     this.#options = options;
   }
 
@@ -55,81 +61,90 @@ export class Stop extends Procedure<Phase, VmPlace> {
         const starter = input.cluster.hosts.find(({ vms }) =>
           vms.some(({ name, held }) => name === vm && held === IS_STARTING),
         );
-        return starter ? this.fail(stillStarting(vm, starter.name)) : this.#begin();
+        return starter ? this.fail(stillStartingError(vm, starter.name)) : this.#begin();
       }
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         // With `--already-off`, refuse if any host still has a process of the VM. Unregistering the
         // VM would destroy a frozen copy on another host, which may be the last copy.
-        const refusal = this.#options.alreadyOff ? secondCopy(vm, host, input.cluster) : null;
+        const refusal = this.#options.alreadyOff
+          ? secondCopyRefusal(vm, host, input.cluster)
+          : null;
         this.#isOwnerAway = this.#hasEndedOnAbsentHost();
-        return refusal === null ? this.#ask() : this.fail(refusal);
+        return refusal === null ? this.#sendStopRequest() : this.fail(refusal);
       }
       case 'stopping':
         if (this.#isApplied()) return this.succeed({ vm, host });
-        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLIED_WITHIN_MS });
+        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
       case 'awaitingLog': {
         if (this.#isApplied()) return this.succeed({ vm, host });
         if (input.type !== 'timeout') return [];
         const { force, alreadyOff } = this.#options;
-        return this.fail(force || alreadyOff ? notApplied(vm, host) : stillOn(vm));
+        return this.fail(
+          force || alreadyOff ? notConfirmedError(vm, host) : notPoweredOffError(vm),
+        );
       }
     }
   }
 
   /** A program prepares for a VM before the log names its host. A stop does prevent a restart. */
   #mayBePreparing(): boolean {
-    const { vm, known } = this;
-    if (known.needsPreparation?.() !== true) return false;
-    return known.log().get(vm) === null && !awaitsStop(vm, known);
+    const { vm, knowledge } = this;
+    if (knowledge.needsPreparation?.() !== true) return false;
+    return knowledge.log().get(vm) === null && !awaitsStop(vm, knowledge);
   }
 
   #search(): VmEffects<VmPlace> {
-    const { vm, known } = this;
-    if (known.isOpening(vm)) return this.fail(stillStarting(vm, known.self));
-    return known.isDefined(vm) ? this.enter('searching', { type: 'survey' }) : this.#begin();
+    const { vm, knowledge } = this;
+    if (knowledge.isOpening(vm)) return this.fail(stillStartingError(vm, knowledge.self));
+    return knowledge.isDefined(vm) ? this.enter('searching', { type: 'survey' }) : this.#begin();
   }
 
   #begin(): VmEffects<VmPlace> {
-    const { log, self, isLinked } = this.known;
+    const { log, self, isLinked } = this.knowledge;
     const entry = log().get(this.vm) ?? this.#lastRun();
-    if (entry === null) return this.fail(unknownVm(this.vm, []));
+    if (entry === null) return this.fail(unknownVmError(this.vm, []));
     this.#host = entry.owner;
     this.#epoch = entry.epoch;
     // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
     // hosts (`survey`) opens one.
     const isReachable = entry.owner === self || isLinked(entry.owner);
-    if (isReachable && !this.#options.alreadyOff) return this.#ask();
+    if (isReachable && !this.#options.alreadyOff) return this.#sendStopRequest();
     return this.enter('surveying', { type: 'survey' });
   }
 
   /** A VM that is off may be waiting to start again, which a stop prevents. */
   #lastRun(): { readonly owner: string; readonly epoch: number } | null {
-    const { vm, known } = this;
-    const history = known.log().histories.get(vm);
-    if (history === null || !(known.hasAutostart(vm) || awaitsStop(vm, known))) return null;
+    const { vm, knowledge } = this;
+    const history = knowledge.log().histories.get(vm);
+    if (history === null || !(knowledge.hasAutostart(vm) || awaitsStop(vm, knowledge))) return null;
     const { lastOwner, lastEpoch } = history;
-    const isSettledHere = awaitsStop(vm, known) && trustsPeers(known) && !known.isLinked(lastOwner);
-    return { owner: isSettledHere ? known.self : lastOwner, epoch: lastEpoch };
+    const isSettledHere =
+      awaitsStop(vm, knowledge) && trustsPeers(knowledge) && !knowledge.isLinked(lastOwner);
+    return { owner: isSettledHere ? knowledge.self : lastOwner, epoch: lastEpoch };
   }
 
   #hasEndedOnAbsentHost(): boolean {
-    const { vm, known } = this;
-    const end = lastEnd(vm, known);
-    const hasEnded = awaitsStop(vm, known) && end?.epoch === this.#epoch && end.ending !== 'fenced';
+    const { vm, knowledge } = this;
+    const end = lastRunEnd(vm, knowledge);
+    const hasEnded =
+      awaitsStop(vm, knowledge) && end?.epoch === this.#epoch && end.ending !== 'fenced';
     return (
-      hasEnded && trustsPeers(known) && this.#host !== known.self && !known.isLinked(this.#host)
+      hasEnded &&
+      trustsPeers(knowledge) &&
+      this.#host !== knowledge.self &&
+      !knowledge.isLinked(this.#host)
     );
   }
 
-  #ask(): VmEffects<VmPlace> {
+  #sendStopRequest(): VmEffects<VmPlace> {
     const { vm } = this;
     const { force = false, alreadyOff } = this.#options;
     const epoch = this.#epoch;
     const request: VmRequest = alreadyOff
       ? { type: 'alreadyOff', vm, epoch }
       : { type: 'stop', vm, force, epoch };
-    const host = this.#isOwnerAway ? this.known.self : this.#host;
+    const host = this.#isOwnerAway ? this.knowledge.self : this.#host;
     return this.enter('stopping', { type: 'ask', host, request });
   }
 
@@ -138,14 +153,14 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * been started again.
    */
   #isApplied(): boolean {
-    if (this.#isOwnerAway && isStopping(this.vm, this.known)) return true;
-    const entry = this.known.log().get(this.vm);
+    if (this.#isOwnerAway && isStopping(this.vm, this.knowledge)) return true;
+    const entry = this.knowledge.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }
 }
 
-function stillOn(vm: string): DwcpError {
-  const what = `"${vm}" was asked to power off, and has not done so within ${APPLIED_WITHIN_MS / 1000} s`;
+function notPoweredOffError(vm: string): DwcpError {
+  const what = `"${vm}" was asked to power off, and has not done so within ${APPLY_TIMEOUT_MS / 1000} s`;
   const hint = `It is not restarted once it ends. Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
 }

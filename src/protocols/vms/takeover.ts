@@ -6,8 +6,8 @@
 import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
-import { bootAction, notWanted, refusalOfHost } from './boot.ts';
-import { COMMAND_FAILED } from './fence.ts';
+import { bootAction, refusalOfHost, restartNoLongerWantedError } from './boot.ts';
+import { COMMAND_FAILED } from './host-fencer.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -25,7 +25,7 @@ type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'preparing' | 'clai
  * The phases of a failover on the new host. It can take ownership (`claiming`) and boot the VM only
  * after powering off the old owner (`fencing`).
  */
-const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
+const TAKEOVER_TRANSITIONS: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
   checking: ['fencing', 'ended'],
@@ -39,26 +39,26 @@ const TAKEOVER: ProcedureTransitions<TakeoverPhase> = {
 export class Takeover extends Procedure<TakeoverPhase, void> {
   #proof: FenceProof | null = null;
   /** Set while peers are asked to fence, because this host's own command has failed. */
-  #help: { readonly failure: DwcpError; readonly unasked: string[] } | null = null;
+  #peerFencing: { readonly failure: DwcpError; readonly remainingPeers: string[] } | null = null;
 
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, TAKEOVER);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TAKEOVER_TRANSITIONS);
   }
 
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.phase !== 'fencing') return super.step(input);
-    const { self, log, isLinked } = this.known;
-    if (input.error.code === COMMAND_FAILED && trustsPeers(this.known)) {
+    const { self, log, isLinked } = this.knowledge;
+    if (input.error.code === COMMAND_FAILED && trustsPeers(this.knowledge)) {
       const hosts = log()
         .hosts.list()
         .map(({ host }) => host);
-      this.#help ??= {
+      this.#peerFencing ??= {
         failure: input.error,
-        unasked: hosts.filter((host) => host !== self && isLinked(host)),
+        remainingPeers: hosts.filter((host) => host !== self && isLinked(host)),
       };
     }
-    const by = this.#help?.unasked.shift();
-    if (by === undefined) return this.fail(this.#help?.failure ?? input.error);
+    const by = this.#peerFencing?.remainingPeers.shift();
+    if (by === undefined) return this.fail(this.#peerFencing?.failure ?? input.error);
     return this.enter('fencing', { type: 'fenceOwner', by });
   }
 
@@ -78,8 +78,8 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
         return this.#claim(input.proof);
       case 'preparing':
         assert(this.#proof !== null, 'the owner was fenced before the preparation');
-        if (hasReturned(this.#proof, this.known))
-          return this.fail(cameBack(this.vm, this.#proof.owner));
+        if (hasReturned(this.#proof, this.knowledge))
+          return this.fail(ownerReturnedError(this.vm, this.#proof.owner));
         return this.#claim(this.#proof);
       case 'claiming':
         return this.#boot();
@@ -93,34 +93,42 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
 
   #claim(proof: FenceProof): VmEffects<void> {
     this.#proof = proof;
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     // Check again that the VM can boot here, since powering off its owner may have taken a minute.
     // If it cannot, ownership stays unchanged until the next failover attempt.
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    const closed = refusalOfHost(known);
-    if (closed !== null) return this.fail(closed);
+    const hostRefusal = refusalOfHost(knowledge);
+    if (hostRefusal !== null) return this.fail(hostRefusal);
     // After the fencing, so that the program may take what the old process had. Before the claim,
     // so that another host can still take the VM after a refusal.
-    if (this.phase === 'fencing' && known.needsPreparation?.())
+    if (this.phase === 'fencing' && knowledge.needsPreparation?.())
       return this.enter('preparing', { type: 'prepare', spec: spec.value });
     const { epoch } = proof;
-    const command = { type: 'claim', vm, epoch, host: known.self, operator: 'fencing' } as const;
+    const command = {
+      type: 'claim',
+      vm,
+      epoch,
+      host: knowledge.self,
+      operator: 'fencing',
+    } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this
     // host would own the VM but never start it.
     return this.enter('claiming', { type: 'propose', command, timeoutMs: null });
   }
 
   #boot(): VmEffects<void> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     assert(this.#proof !== null, 'the owner was fenced before the claim');
-    if (hasReturned(this.#proof, known)) return this.fail(cameBack(vm, this.#proof.owner));
+    if (hasReturned(this.#proof, knowledge))
+      return this.fail(ownerReturnedError(vm, this.#proof.owner));
     // Do not boot if the VM was stopped or taken by another host right after this host took it
     // over. Booting registers the VM again, which would undo such a stop.
-    if (known.log().get(vm)?.epoch !== this.#proof.epoch + 1) return this.fail(overtaken(vm));
+    if (knowledge.log().get(vm)?.epoch !== this.#proof.epoch + 1)
+      return this.fail(failoverSupersededError(vm));
     const spec = this.#spec();
     if (!spec.ok) return this.fail(spec.error);
-    const boot = bootAction(vm, spec.value, known);
+    const boot = bootAction(vm, spec.value, knowledge);
     return this.enter('booting', {
       ...boot,
       isChecked: true,
@@ -133,10 +141,10 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
    * the VM: taking ownership would revive that process, whose memory is older than the disks.
    */
   #spec(): Outcome<StoredSpec> {
-    const { self, hasProcess, bootSpec, isMigrating } = this.known;
-    if (isStopping(this.vm, this.known)) return failed(notWanted(this.vm));
+    const { self, hasProcess, bootSpec, isMigrating } = this.knowledge;
+    if (isStopping(this.vm, this.knowledge)) return failed(restartNoLongerWantedError(this.vm));
     const mayBeHere = hasProcess(this.vm) || isMigrating(this.vm);
-    return mayBeHere ? failed(oldProcess(this.vm, self)) : bootSpec(this.vm, self);
+    return mayBeHere ? failed(oldProcessError(this.vm, self)) : bootSpec(this.vm, self);
   }
 }
 
@@ -149,8 +157,8 @@ const FENCE_FOR_PEER: ProcedureTransitions<'catchingUp' | 'fencing'> = {
 
 /** Fences for a failover target that cannot. This host must have seen the owner dead itself. */
 export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof> {
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, FENCE_FOR_PEER);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, FENCE_FOR_PEER);
   }
 
   protected advance(
@@ -166,7 +174,7 @@ export class FenceForPeer extends Procedure<'catchingUp' | 'fencing', FenceProof
 
 type VouchPhase = 'catchingUp' | 'fencing' | 'vouching';
 
-const VOUCH: ProcedureTransitions<VouchPhase> = {
+const VOUCH_TRANSITIONS: ProcedureTransitions<VouchPhase> = {
   new: ['catchingUp'],
   catchingUp: ['fencing', 'ended'],
   fencing: ['vouching', 'ended'],
@@ -183,24 +191,24 @@ const VOUCH_TIMEOUT_MS = 10_000;
 export class Vouch extends Procedure<VouchPhase, void> {
   readonly #target: string;
 
-  constructor(vm: string, target: string, known: HostKnowledge) {
-    super(vm, known, VOUCH);
+  constructor(vm: string, target: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, VOUCH_TRANSITIONS);
     this.#target = target;
   }
 
   protected advance(phase: VouchPhase | 'new', input: VmInput): VmEffects<void> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        const needs = known.needsOf(vm);
+        const needs = knowledge.needsOf(vm);
         return needs.ok ? this.enter('fencing', { type: 'fenceOwner' }) : this.fail(needs.error);
       }
       case 'fencing': {
         assert(input.type === 'fenced', 'fencing is answered with a proof');
-        const about = { vm, epoch: input.proof.epoch, host: known.self };
-        const command = { type: 'vouch', ...about, inFavourOf: this.#target } as const;
+        const claimFields = { vm, epoch: input.proof.epoch, host: knowledge.self };
+        const command = { type: 'vouch', ...claimFields, inFavourOf: this.#target } as const;
         return this.enter('vouching', { type: 'propose', command, timeoutMs: VOUCH_TIMEOUT_MS });
       }
       case 'vouching':
@@ -209,7 +217,7 @@ export class Vouch extends Procedure<VouchPhase, void> {
   }
 }
 
-const DROP_COPIES: ProcedureTransitions<'dropping'> = {
+const DROP_COPIES_TRANSITIONS: ProcedureTransitions<'dropping'> = {
   new: ['dropping', 'ended'],
   dropping: ['ended'],
   ended: [],
@@ -217,13 +225,13 @@ const DROP_COPIES: ProcedureTransitions<'dropping'> = {
 
 /** Makes room for a failover. It takes no peer's word for the death of the VM's owner. */
 export class DropCopies extends Procedure<'dropping', void> {
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, DROP_COPIES);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, DROP_COPIES_TRANSITIONS);
   }
 
   protected advance(phase: 'dropping' | 'new'): VmEffects<void> {
-    const from = this.known.log().get(this.vm)?.owner ?? '';
-    const isDue = phase === 'new' && this.known.deadHosts().includes(from);
+    const from = this.knowledge.log().get(this.vm)?.owner ?? '';
+    const isDue = phase === 'new' && this.knowledge.deadHosts().includes(from);
     return isDue ? this.enter('dropping', { type: 'dropCopies', from }) : this.succeed();
   }
 }
@@ -232,20 +240,20 @@ function hasReturned({ owner, bootCount }: FenceProof, { log }: HostKnowledge): 
   return log().bootOf(owner)?.bootCount !== bootCount;
 }
 
-function oldProcess(vm: string, host: string): DwcpError {
+function oldProcessError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${host}" still has a process of "${vm}"`, {
     hint: `The VM cannot fail over to ${host} until that old process has ended. See: dwcp status`,
   });
 }
 
-function overtaken(vm: string): DwcpError {
+function failoverSupersededError(vm: string): DwcpError {
   const what = `the failover was abandoned: right after this host took over "${vm}", the VM was stopped or taken by another host`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: 'See where the VM is with: dwcp status',
   });
 }
 
-function cameBack(vm: string, owner: string): DwcpError {
+function ownerReturnedError(vm: string, owner: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_NOT_OWNER',
     `the failover was abandoned: host "${owner}" came back online while its VM "${vm}" was being taken over`,

@@ -3,8 +3,8 @@ import type { FoundVolume, NamedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { isDeclaredShared } from '../libvirt/definition.ts';
-import { isCephImage, shownName } from '../vmm/disks/ceph-names.ts';
-import { hasSameInode, recognise } from './identity.ts';
+import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
+import { compareVolumeIdentity, hasSameInode } from './identity.ts';
 
 /** Releases before the samples logged neither `top` nor `summary`. */
 export interface BackingVolume extends NamedVolume {
@@ -24,7 +24,7 @@ export interface VolumeRecord {
   readonly provenShared: readonly string[];
 }
 
-export interface Boot {
+export interface BootFacts {
   readonly vm: string;
   readonly kind: 'qemu' | 'libvirt';
   readonly host: string;
@@ -36,7 +36,7 @@ export interface Boot {
   readonly currentAt: number | undefined;
 }
 
-export function volumesToCheck(boot: Boot, record: VolumeRecord): readonly NamedVolume[] {
+export function volumesToCheck(boot: BootFacts, record: VolumeRecord): readonly NamedVolume[] {
   if ((boot.currentAt ?? -1) >= record.revision) return [];
   const isHome = record.host === boot.host;
   return record.volumes.filter(({ file, identity: { issued, probe } }) => {
@@ -49,7 +49,7 @@ export function volumesToCheck(boot: Boot, record: VolumeRecord): readonly Named
 }
 
 /** The backing files under shared images. A plain QEMU VM's definition has the undeclared ones. */
-export function backingToCheck(boot: Boot, record: VolumeRecord): readonly BackingVolume[] {
+export function backingToCheck(boot: BootFacts, record: VolumeRecord): readonly BackingVolume[] {
   if (record.host === boot.host || (boot.currentAt ?? -1) >= record.revision) return [];
   const isDeclared = (file: string): boolean => isDeclaredShared(file, boot.sharedDisks);
   return record.backing
@@ -59,22 +59,23 @@ export function backingToCheck(boot: Boot, record: VolumeRecord): readonly Backi
 
 /** A declared volume that is missing is no reason to refuse, because a hook may yet activate it. */
 export function refusalOfVolume(
-  boot: Boot,
+  boot: BootFacts,
   record: VolumeRecord,
   { file, identity }: NamedVolume,
-  found: FoundVolume | null,
+  foundVolume: FoundVolume | null,
 ): DwcpError | null {
   const { vm, host } = boot;
-  const verdict = recognise(identity, found);
+  const verdict = compareVolumeIdentity(identity, foundVolume);
   if (needsProof(boot, record, file) ? verdict === 'same' : verdict !== 'different') return null;
-  const hasOnlyLostProbe = record.host === host && found && hasSameInode(identity, found.identity);
+  const hasOnlyLostProbe =
+    record.host === host && foundVolume && hasSameInode(identity, foundVolume.identity);
   if (hasOnlyLostProbe) return null;
-  const what = `${shownName(file)} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
-  return wrongVolume(boot, what);
+  const what = `${displayName(file)} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
+  return wrongVolumeError(boot, what);
 }
 
-export function wrongVolume(
-  { vm, kind, host }: Pick<Boot, 'vm' | 'kind' | 'host'>,
+export function wrongVolumeError(
+  { vm, kind, host }: Pick<BootFacts, 'vm' | 'kind' | 'host'>,
   what: string,
 ): DwcpError {
   const command = kind === 'libvirt' ? 'adopt --libvirt' : 'define';
@@ -84,7 +85,7 @@ export function wrongVolume(
 }
 
 /** No operator has vouched for this volume, so only its identity lets the VM start here. */
-function needsProof(boot: Boot, { provenShared }: VolumeRecord, file: string): boolean {
+function needsProof(boot: BootFacts, { provenShared }: VolumeRecord, file: string): boolean {
   return (
     !boot.isAtItsDisks && provenShared.includes(file) && !isDeclaredShared(file, boot.sharedDisks)
   );

@@ -8,17 +8,23 @@ export const VERDICTS = ['same', 'different', 'unknown', 'missing'] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
 /** Whether this host's volume is the one that another host has identified. */
-export function recognise(theirs: VolumeIdentity, found: FoundVolume | null): Verdict {
-  if (found === null) return 'missing';
-  const { identity: ours, probes } = found;
-  if (theirs.probe !== null && probes !== null)
-    return probes.includes(theirs.probe) ? 'same' : 'different';
-  if (anyNames(theirs, ours, (a, b) => a === b)) return 'same';
+export function compareVolumeIdentity(
+  remoteIdentity: VolumeIdentity,
+  foundVolume: FoundVolume | null,
+): Verdict {
+  if (foundVolume === null) return 'missing';
+  const { identity: localIdentity, probes } = foundVolume;
+  if (remoteIdentity.probe !== null && probes !== null)
+    return probes.includes(remoteIdentity.probe) ? 'same' : 'different';
+  if (anyNamePairMatches(remoteIdentity, localIdentity, (a, b) => a === b)) return 'same';
   // A gateway gives a volume another kind of name, such as a WWID for an image of Ceph.
-  if (anyNames(theirs, ours, (a, b) => schemeOf(a) === schemeOf(b))) return 'different';
-  if (hasSameInode(theirs, ours)) return 'unknown';
-  const hasOtherInode = theirs.inode !== null && ours.inode !== null;
-  return hasOtherInode || theirs.isDevice !== ours.isDevice ? 'different' : 'unknown';
+  if (anyNamePairMatches(remoteIdentity, localIdentity, (a, b) => schemeOf(a) === schemeOf(b)))
+    return 'different';
+  if (hasSameInode(remoteIdentity, localIdentity)) return 'unknown';
+  const hasOtherInode = remoteIdentity.inode !== null && localIdentity.inode !== null;
+  return hasOtherInode || remoteIdentity.isDevice !== localIdentity.isDevice
+    ? 'different'
+    : 'unknown';
 }
 
 /**
@@ -26,22 +32,27 @@ export function recognise(theirs: VolumeIdentity, found: FoundVolume | null): Ve
  * file under its path, as after a lost mount, must not take its place in the log.
  */
 export function needsRenewal(
-  known: VolumeIdentity,
-  found: FoundVolume | null,
+  knownIdentity: VolumeIdentity,
+  foundVolume: FoundVolume | null,
   localId?: string,
 ): boolean {
-  if (found === null || recognise(known, found) !== 'different') return false;
-  if (!known.isDevice && found.localId === localId) return true;
+  if (foundVolume === null || compareVolumeIdentity(knownIdentity, foundVolume) !== 'different')
+    return false;
+  if (!knownIdentity.isDevice && foundVolume.localId === localId) return true;
   const topOf = (name: string): string | undefined => /\/LVM-[^/]*$/.exec(name)?.[0];
   const isSameTop = (a: string, b: string): boolean => (topOf(a) ?? a) === topOf(b);
-  return hasSameInode(known, found.identity) || anyNames(known, found.identity, isSameTop);
+  return (
+    hasSameInode(knownIdentity, foundVolume.identity) ||
+    anyNamePairMatches(knownIdentity, foundVolume.identity, isSameTop)
+  );
 }
 
 /** Whether the identities point at the same bytes, as those of a disk and its partition do. */
 export function overlaps(one: VolumeIdentity, other: VolumeIdentity): boolean {
   const isWithin = (part: string, whole: string): boolean => `${part}/`.startsWith(`${whole}/`);
   return (
-    hasSameInode(one, other) || anyNames(one, other, (a, b) => isWithin(a, b) || isWithin(b, a))
+    hasSameInode(one, other) ||
+    anyNamePairMatches(one, other, (a, b) => isWithin(a, b) || isWithin(b, a))
   );
 }
 
@@ -54,14 +65,14 @@ export function mayHold(target: FoundVolume, used: VolumeIdentity, isForeign: bo
   const isOnlyNumber =
     hasSameInode(used, identity) && !(used.inode?.bornNs && identity.inode?.bornNs);
   if (!isOnlyNumber) return overlaps(used, identity);
-  const verdict = recognise(used, target);
+  const verdict = compareVolumeIdentity(used, target);
   return verdict === 'unknown' ? isForeign : verdict === 'same';
 }
 
 /** Two such volumes are distinct unless they overlap. A file or a Ceph image may be exported as a LUN. */
 export function areComparable(one: VolumeIdentity, other: VolumeIdentity): boolean {
   const haveInodes = one.inode !== null && other.inode !== null;
-  return haveInodes || anyNames(one, other, (a, b) => schemeOf(a) === schemeOf(b));
+  return haveInodes || anyNamePairMatches(one, other, (a, b) => schemeOf(a) === schemeOf(b));
 }
 
 export function isIdentified({ issued, inode }: VolumeIdentity): boolean {
@@ -79,7 +90,7 @@ export function differingSamples(digests: readonly string[], samples: Samples): 
   return digests.flatMap((digest, at) => (samples.digests[at] === digest ? [] : at));
 }
 
-function anyNames(
+function anyNamePairMatches(
   one: VolumeIdentity,
   other: VolumeIdentity,
   match: (a: string, b: string) => boolean,

@@ -3,7 +3,7 @@
  * prove it to be another volume, because a live volume reads differently from moment to moment.
  */
 import type { ImageRecord } from '../../ports/vmm/disk-images.ts';
-import type { CopiedDisk } from '../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
 import type { FoundVolume, Samples, SourceVolume, UsedVolume } from '../../ports/volumes.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { areComparable, overlaps } from './identity.ts';
@@ -29,13 +29,17 @@ export function objectionToUse(
   disk: CopiedDisk,
   { found, sources, usedAs }: TargetEvidence,
 ): Objection | null {
-  const own = sources.find(({ identity }) => overlaps(identity, found.identity));
-  if (own !== undefined) {
-    const hint = own.file === disk.file ? shareOrCopy(disk) : anotherTarget(disk);
-    return { why: `it has the identity of ${own.file}, which the VM uses on the source`, hint };
+  const overlappingSource = sources.find(({ identity }) => overlaps(identity, found.identity));
+  if (overlappingSource !== undefined) {
+    const hint =
+      overlappingSource.file === disk.file ? shareOrCopyHint(disk) : otherTargetHint(disk);
+    return {
+      why: `it has the identity of ${overlappingSource.file}, which the VM uses on the source`,
+      hint,
+    };
   }
   if (usedAs === null) return null;
-  return { why: `"${usedAs.vm}" has its disk ${usedAs.file} there`, hint: anotherTarget(disk) };
+  return { why: `"${usedAs.vm}" has its disk ${usedAs.file} there`, hint: otherTargetHint(disk) };
 }
 
 /** The objection to a target that is not proven to be another volume than the source. */
@@ -45,22 +49,25 @@ export function objectionToOverwrite(disk: CopiedDisk, evidence: TargetEvidence)
   if (areIdentified(disk, evidence)) return null;
   // An older source tells nothing, and relies on QEMU's lock, which only a file shows to this host.
   if (source === undefined && !found.identity.isDevice) return null;
-  const doubt = (what: string): Objection => ({
+  const objectionFor = (what: string): Objection => ({
     why: `${what}, and the storage gives no identity that tells it from a volume in use on another host`,
-    hint: shareOrCopy(disk),
+    hint: shareOrCopyHint(disk),
   });
-  if (samples === null) return doubt('it cannot be read past the page cache');
-  if (!samples.isBlank) return doubt('it holds data');
-  if (disk.mayOverwrite && source?.samples === null) return doubt('the source cannot be sampled');
-  const alike = sources.find(
+  if (samples === null) return objectionFor('it cannot be read past the page cache');
+  if (!samples.isBlank) return objectionFor('it holds data');
+  if (disk.mayOverwrite && source?.samples === null)
+    return objectionFor('the source cannot be sampled');
+  const similarSource = sources.find(
     (each) =>
       each.samples?.isBlank && (each === source || each.samples.summary === samples.summary),
   );
-  return alike === undefined ? null : doubt(`it is as blank as ${alike.file} on the source`);
+  return similarSource === undefined
+    ? null
+    : objectionFor(`it is as blank as ${similarSource.file} on the source`);
 }
 
 /** Whether the target is the device that the disk migrated away from, and still as it was left. */
-export function isLeftDevice(
+export function isUnchangedFormerDevice(
   disk: CopiedDisk,
   record: ImageRecord,
   evidence: TargetEvidence,
@@ -85,11 +92,11 @@ export function isPartlyCopiedDevice(record: ImageRecord, evidence: TargetEviden
   return isSameDevice && record.state === 'arriving' && record.epoch > sourceEpoch;
 }
 
-export function anotherTarget({ name }: CopiedDisk): string {
+export function otherTargetHint({ name }: CopiedDisk): string {
   return `Name another target: --disk ${name}=PATH.`;
 }
 
-function shareOrCopy({ name, file }: CopiedDisk): string {
+function shareOrCopyHint({ name, file }: CopiedDisk): string {
   return `If both hosts see one volume as ${file}, pass --disk ${name}=shared, or declare it with --shared-disk ${shellQuote(file)}. Otherwise name a new file, or a new and zeroed volume: --disk ${name}=PATH.`;
 }
 

@@ -27,7 +27,7 @@ export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uin
   return writer.written.slice();
 }
 
-export interface ReadWrites {
+export interface DecodedWrites {
   readonly records: readonly Uint8Array[];
   /** The byte offset at which the last whole record ends. */
   readonly endsAt: number;
@@ -37,7 +37,7 @@ export interface ReadWrites {
   readonly isDamaged: boolean;
 }
 
-export function decodeWrites(bytes: Uint8Array): ReadWrites {
+export function decodeWrites(bytes: Uint8Array): DecodedWrites {
   const records: Uint8Array[] = [];
   let at = 0;
   let isFirstWrite = true;

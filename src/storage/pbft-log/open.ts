@@ -11,24 +11,28 @@ import { type Step, steps } from '../raft-log/steps.ts';
 import { decodeWrites, encodeWrite } from './frames.ts';
 import { decodeRecord, encodeRecord } from './record-codec.ts';
 
-const FOLDER = 'pbft/';
+const DIRECTORY = 'pbft/';
 const FILE = /^pbft\/(\d{12})\.log$/;
 
 export function openPbftLogOfEra(disk: Disk, era: number, done: Completion<OpenedPbftLog>): void {
-  openEraDisk(disk, era, 'pbft', (own) => (own.ok ? openPbftLog(own.value, done) : done(own)));
+  openEraDisk(disk, era, 'pbft', (eraDisk) =>
+    eraDisk.ok ? openPbftLog(eraDisk.value, done) : done(eraDisk),
+  );
 }
 
 export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
-  disk.list(FOLDER, (listed) => {
-    if (!listed.ok) return done(listed);
-    const files = listed.value.filter(({ name }) => FILE.test(name));
+  disk.list(DIRECTORY, (listing) => {
+    if (!listing.ok) return done(listing);
+    const files = listing.value.filter(({ name }) => FILE.test(name));
     const last = files.at(-1);
     if (last === undefined) {
       const log = new FilePbftLog(disk, 0, 0);
-      return log.write([], true, (made) => done(made.ok ? succeeded({ log, records: [] }) : made));
+      return log.write([], true, (writeOutcome) =>
+        done(writeOutcome.ok ? succeeded({ log, records: [] }) : writeOutcome),
+      );
     }
     disk.readAt(last.name, 0, last.size, (read) => {
-      const outcome = read.ok ? opened(disk, last, read.value) : read;
+      const outcome = read.ok ? toOpenedLog(disk, last, read.value) : read;
       if (!outcome.ok) return done(outcome);
       // Older files remain if a crash came after a checkpoint was written but before its
       // predecessor was removed.
@@ -44,21 +48,21 @@ export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
   });
 }
 
-function opened(
+function toOpenedLog(
   disk: Disk,
   { name }: DiskFile,
   bytes: Uint8Array,
 ): Outcome<OpenedPbftLog & { readonly endsAt: number }> {
-  const { records: found, endsAt, isDamaged } = decodeWrites(bytes);
-  const records = found.map(decodeRecord).filter((record) => record !== null);
-  if (isDamaged || endsAt === 0 || records.length < found.length) {
-    return failed(forgotten(name, endsAt));
+  const { records: decodedRecords, endsAt, isDamaged } = decodeWrites(bytes);
+  const records = decodedRecords.map(decodeRecord).filter((record) => record !== null);
+  if (isDamaged || endsAt === 0 || records.length < decodedRecords.length) {
+    return failed(damagedLogError(name, endsAt));
   }
   const log = new FilePbftLog(disk, Number(FILE.exec(name)?.[1]), endsAt);
   return succeeded({ log, records, endsAt });
 }
 
-function forgotten(name: string, offset: number): DwcpError {
+function damagedLogError(name: string, offset: number): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CORRUPT',
     `${name}, offset ${offset}: the stored PBFT log is damaged (the file in the data directory where this host records its votes on cluster decisions)`,
@@ -68,7 +72,7 @@ function forgotten(name: string, offset: number): DwcpError {
   );
 }
 
-interface Waiting {
+interface PendingWrite {
   readonly records: readonly Uint8Array[];
   readonly done: Completion<void>;
 }
@@ -81,8 +85,8 @@ class FilePbftLog implements PbftLog {
    * Writes that arrived while the disk was busy; they will share one sync. `#replaces` is true if
    * they replace the whole log instead of being appended.
    */
-  #waiting: Waiting[] = [];
-  #replaces = false;
+  #pendingWrites: PendingWrite[] = [];
+  #replacesLog = false;
   #isBusy = false;
 
   constructor(disk: Disk, file: number, endsAt: number) {
@@ -95,17 +99,17 @@ class FilePbftLog implements PbftLog {
     if (replaces) {
       // This write replaces the whole log, so the queued records need not be written. Keep their
       // callbacks, which complete together with this write.
-      this.#waiting = this.#waiting.map((each) => ({ ...each, records: [] }));
-      this.#replaces = true;
+      this.#pendingWrites = this.#pendingWrites.map((each) => ({ ...each, records: [] }));
+      this.#replacesLog = true;
     }
-    this.#waiting.push({ records: records.map(encodeRecord), done });
+    this.#pendingWrites.push({ records: records.map(encodeRecord), done });
     this.#next();
   }
 
   #next(): void {
-    if (this.#isBusy || this.#waiting.length === 0) return;
-    const waiting = this.#waiting;
-    this.#waiting = [];
+    if (this.#isBusy || this.#pendingWrites.length === 0) return;
+    const waiting = this.#pendingWrites;
+    this.#pendingWrites = [];
     this.#isBusy = true;
     const records = waiting.flatMap((each) => each.records);
     const done: Completion<void> = (outcome) => {
@@ -113,7 +117,7 @@ class FilePbftLog implements PbftLog {
       for (const each of waiting) each.done(outcome);
       this.#next();
     };
-    if (this.#replaces) this.#begin(records, done);
+    if (this.#replacesLog) this.#begin(records, done);
     else this.#append(records, done);
   }
 
@@ -130,7 +134,7 @@ class FilePbftLog implements PbftLog {
   }
 
   #begin(records: readonly Uint8Array[], done: Completion<void>): void {
-    this.#replaces = false;
+    this.#replacesLog = false;
     const before = this.#file;
     this.#file += 1;
     const bytes = encodeWrite(0, records);
@@ -142,5 +146,5 @@ class FilePbftLog implements PbftLog {
 }
 
 function nameOf(file: number): string {
-  return `${FOLDER}${String(file).padStart(12, '0')}.log`;
+  return `${DIRECTORY}${String(file).padStart(12, '0')}.log`;
 }

@@ -1,6 +1,6 @@
 import type { Disk } from '../../ports/disk.ts';
 import { type Completion, failed } from '../../util/errors.ts';
-import { atPlace } from './log-error.ts';
+import { withFileAndOffset } from './log-error.ts';
 import { TEMPORARY_SUFFIX } from './names.ts';
 import { type Step, steps } from './steps.ts';
 
@@ -20,5 +20,7 @@ export function createDurably(
     (next) => disk.rename(temporary, name, next),
     (next) => disk.syncDir(next),
   ];
-  steps(work, (outcome) => done(outcome.ok ? outcome : failed(atPlace(name, 0, outcome.error))));
+  steps(work, (outcome) =>
+    done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
+  );
 }

@@ -8,7 +8,7 @@
  *   an installed snapshot  a round of its own: the rename, then the batch that drops the log
  */
 import type { Disk } from '../../ports/disk.ts';
-import { reaches } from '../../protocols/raft/damage.ts';
+import { isAtOrBeyond } from '../../protocols/raft/damage.ts';
 import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../protocols/raft/log-storage.ts';
@@ -16,18 +16,18 @@ import type { HardState, PersistSnapshotChunk, Snapshot } from '../../protocols/
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';
-import { atPlace } from './log-error.ts';
+import { withFileAndOffset } from './log-error.ts';
 import { PARTIAL_FILE, STATE_FILE, segmentFile } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
-import type { Recovered, SegmentSpan } from './recovery.ts';
+import type { RecoveredLog, SegmentSpan } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { type Step, steps } from './steps.ts';
 import { type StoredVote, writeVote } from './vote-file.ts';
 
-type Waiting = Work & { readonly done: Completion<void> };
+type QueuedOperation = LogOperation & { readonly done: Completion<void> };
 
-type Work =
+type LogOperation =
   | { readonly kind: 'write'; readonly write: Exclude<RaftWrite, PersistSnapshotChunk> }
   | { readonly kind: 'chunk'; readonly chunk: PersistSnapshotChunk }
   | { readonly kind: 'saved'; readonly snapshot: Snapshot }
@@ -42,19 +42,19 @@ export class DurableRaftLog implements RaftLog {
   #vote: StoredVote;
   #summary: LogSummary;
   /** All segments but the newest, oldest first. */
-  readonly #older: SegmentSpan[];
+  readonly #olderSegments: SegmentSpan[];
   /** The highest log index that appears in the newest segment file. */
   #newestIndex: number;
-  readonly #queue: Waiting[] = [];
-  #busy = false;
-  #over: DwcpError | null = null;
+  readonly #queue: QueuedOperation[] = [];
+  #isBusy = false;
+  #terminalError: DwcpError | null = null;
 
   constructor(
     disk: Disk,
     identity: RaftLogIdentity,
     options: RaftLogOptions,
     files: SnapshotFiles,
-    recovered: Recovered,
+    recovered: RecoveredLog,
   ) {
     this.#disk = disk;
     this.#identity = identity;
@@ -63,7 +63,7 @@ export class DurableRaftLog implements RaftLog {
     this.#segment = new SegmentWriter(disk, identity, options, recovered.end);
     this.#vote = recovered.vote;
     this.#summary = recovered.summary;
-    this.#older = recovered.segments.slice(0, -1);
+    this.#olderSegments = recovered.segments.slice(0, -1);
     this.#newestIndex = recovered.segments.at(-1)?.lastIndex ?? 0;
   }
 
@@ -72,7 +72,7 @@ export class DurableRaftLog implements RaftLog {
    * page cache, if a killed process never synced them or a failed sync marked them clean. If the
    * newest segment ends in damage, it is left as it is and a new segment is started.
    */
-  beginBoot({ lastBatch, isTailDamaged, partial }: Recovered, done: Completion<void>): void {
+  beginBoot({ lastBatch, isTailDamaged, partial }: RecoveredLog, done: Completion<void>): void {
     const { term, vote } = this.#vote;
     const work: Step[] = [...this.#voteSteps({ term, vote })];
     if (lastBatch !== null) {
@@ -87,7 +87,7 @@ export class DurableRaftLog implements RaftLog {
 
   #beginSegment(done: Completion<void>): void {
     const { sequence } = this.#segment;
-    this.#older.push({ sequence, lastIndex: this.#newestIndex });
+    this.#olderSegments.push({ sequence, lastIndex: this.#newestIndex });
     this.#newestIndex = this.#summary.last.index;
     const named: Step = (next) => this.#segment.begin(this.#summary, next);
     const { term, vote } = this.#vote;
@@ -95,14 +95,14 @@ export class DurableRaftLog implements RaftLog {
   }
 
   write(write: RaftWrite, done: Completion<void>): void {
-    if (write.type === 'persistSnapshotChunk') this.#ask({ kind: 'chunk', chunk: write, done });
-    else this.#ask({ kind: 'write', write, done });
+    if (write.type === 'persistSnapshotChunk') this.#enqueue({ kind: 'chunk', chunk: write, done });
+    else this.#enqueue({ kind: 'write', write, done });
   }
 
   saveSnapshot(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
     this.#files.save(snapshot, data, (outcome) => {
       if (!outcome.ok) return done(outcome);
-      this.#ask({ kind: 'saved', snapshot, done });
+      this.#enqueue({ kind: 'saved', snapshot, done });
     });
   }
 
@@ -121,40 +121,40 @@ export class DurableRaftLog implements RaftLog {
 
   /** Completes after the queued writes. The caller closes the disk. */
   close(done: Completion<void>): void {
-    this.#ask({ kind: 'close', done });
+    this.#enqueue({ kind: 'close', done });
   }
 
-  #ask(waiting: Waiting): void {
+  #enqueue(waiting: QueuedOperation): void {
     this.#queue.push(waiting);
-    if (this.#busy) return;
-    this.#busy = true;
+    if (this.#isBusy) return;
+    this.#isBusy = true;
     this.#round();
   }
 
   #round(): void {
-    const round = this.#take();
+    const round = this.#takeBatch();
     const [head] = round;
     if (head === undefined) {
-      this.#busy = false;
+      this.#isBusy = false;
       return;
     }
-    const over = this.#over;
+    const over = this.#terminalError;
     // If the log has failed or is closed, write nothing. Do an empty read instead, so that the
     // error is still delivered asynchronously.
-    const work = over === null ? this.#stepsOf(round, head) : [this.#look];
+    const work = over === null ? this.#stepsOf(round, head) : [this.#emptyRead];
     steps(work, (outcome) => this.#finish(round, over === null ? outcome : failed(over)));
   }
 
-  readonly #look: Step = (next) =>
+  readonly #emptyRead: Step = (next) =>
     this.#disk.readAt(STATE_FILE, 0, 0, (outcome) =>
       next(outcome.ok ? succeeded(undefined) : outcome),
     );
 
-  #finish(round: readonly Waiting[], outcome: Outcome<void>): void {
-    if (!outcome.ok) this.#over ??= outcome.error;
+  #finish(round: readonly QueuedOperation[], outcome: Outcome<void>): void {
+    if (!outcome.ok) this.#terminalError ??= outcome.error;
     const closes = round[0]?.kind === 'close';
     if (closes)
-      this.#over ??= new DwcpError(
+      this.#terminalError ??= new DwcpError(
         'ERR_DWCP_CLOSED',
         'cannot read or save the cluster state on this host: its files are already closed',
         { hint: 'This is expected while the agent stops. Otherwise restart the agent.' },
@@ -164,14 +164,14 @@ export class DurableRaftLog implements RaftLog {
   }
 
   /** Takes the queued writes that can share the next sync. */
-  #take(): readonly Waiting[] {
+  #takeBatch(): readonly QueuedOperation[] {
     const [head] = this.#queue;
     if (head === undefined) return [];
     let count = 1;
     let bytes = bytesOf(head);
     for (; count < this.#queue.length; count += 1) {
       const next = this.#queue[count];
-      if (next === undefined || isAlone(head) || isAlone(next)) break;
+      if (next === undefined || needsOwnBatch(head) || needsOwnBatch(next)) break;
       if ((next.kind === 'chunk') !== (head.kind === 'chunk')) break;
       bytes += bytesOf(next);
       if (bytes > this.#options.batchBytes) break;
@@ -179,8 +179,8 @@ export class DurableRaftLog implements RaftLog {
     return this.#queue.splice(0, count);
   }
 
-  #stepsOf(round: readonly Waiting[], head: Waiting): readonly Step[] {
-    if (head.kind === 'close') return [this.#look];
+  #stepsOf(round: readonly QueuedOperation[], head: QueuedOperation): readonly Step[] {
+    if (head.kind === 'close') return [this.#emptyRead];
     if (head.kind === 'chunk') {
       const chunks = round.flatMap((each) => (each.kind === 'chunk' ? [each.chunk] : []));
       return [(next) => this.#files.receive(chunks, next)];
@@ -197,7 +197,7 @@ export class DurableRaftLog implements RaftLog {
     return this.#batchSteps(round);
   }
 
-  #batchSteps(round: readonly Waiting[]): readonly Step[] {
+  #batchSteps(round: readonly QueuedOperation[]): readonly Step[] {
     const work: Step[] = [];
     const records: LogRecord[] = [];
     let hardState: HardState | null = null;
@@ -242,7 +242,7 @@ export class DurableRaftLog implements RaftLog {
       commit,
       snapshot,
       compacted,
-      lostEnd: stillLost(lostEnd, last),
+      lostEnd: remainingLostEnd(lostEnd, last),
     };
     work.push((next) => {
       for (const record of records) {
@@ -268,7 +268,7 @@ export class DurableRaftLog implements RaftLog {
     const bytes = writeVote(this.#identity, stored);
     const place = (next: Completion<void>): Completion<void> => {
       return (outcome) =>
-        next(outcome.ok ? outcome : failed(atPlace(STATE_FILE, 0, outcome.error)));
+        next(outcome.ok ? outcome : failed(withFileAndOffset(STATE_FILE, 0, outcome.error)));
     };
     return [
       (next) => this.#disk.writeAt(STATE_FILE, 0, bytes, place(next)),
@@ -282,8 +282,8 @@ export class DurableRaftLog implements RaftLog {
    */
   #drop(throughIndex: number, done: Completion<void>): void {
     const work: Step[] = [];
-    while ((this.#older[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {
-      const dropped = this.#older.shift();
+    while ((this.#olderSegments[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {
+      const dropped = this.#olderSegments.shift();
       if (dropped === undefined) break;
       work.push((next) => this.#disk.remove(segmentFile(dropped.sequence), next));
     }
@@ -291,18 +291,18 @@ export class DurableRaftLog implements RaftLog {
   }
 }
 
-function stillLost(lost: LogPosition | null, last: LogPosition): LogPosition | null {
-  return lost === null || reaches(last, lost) ? null : lost;
+function remainingLostEnd(lost: LogPosition | null, last: LogPosition): LogPosition | null {
+  return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
 
-function isAlone(waiting: Waiting): boolean {
+function needsOwnBatch(waiting: QueuedOperation): boolean {
   if (waiting.kind === 'close') return true;
   if (waiting.kind !== 'write') return false;
   const { write } = waiting;
   return write.type === 'discardSnapshot' || (write.type === 'persist' && write.snapshot !== null);
 }
 
-function bytesOf(waiting: Waiting): number {
+function bytesOf(waiting: QueuedOperation): number {
   if (waiting.kind === 'chunk') return waiting.chunk.data.length;
   if (waiting.kind !== 'write' || waiting.write.type !== 'persist') return 64;
   let bytes = 0;

@@ -2,14 +2,14 @@ import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DIRECTORY } from '../../util/hints.ts';
 
 /** The error for damage in synced bytes. The log must not be used any further. */
-export function corrupt(file: string, offset: number, what: string): DwcpError {
+export function corruptLogError(file: string, offset: number, what: string): DwcpError {
   return new DwcpError('ERR_DWCP_CORRUPT', `${file}, offset ${offset}: ${what}`, {
     hint: `Nothing was overwritten. Check the disk; then remove this host from the cluster and add it again with an empty data directory. ${KEEP_OLD_DIRECTORY}`,
   });
 }
 
 /** Adds the file and the offset to an error of the disk. */
-export function atPlace(file: string, offset: number, error: DwcpError): DwcpError {
+export function withFileAndOffset(file: string, offset: number, error: DwcpError): DwcpError {
   return new DwcpError(error.code, `${file}, offset ${offset}: ${error.message}`, {
     cause: error,
     ...(error.errno === null ? {} : { errno: error.errno }),

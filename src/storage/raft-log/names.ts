@@ -2,7 +2,7 @@
 import type { Snapshot } from '../../protocols/raft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export const FOLDER = 'raft/';
+export const DIRECTORY = 'raft/';
 export const STATE_FILE = 'raft/state';
 /** The file that holds a snapshot while it is being received from the leader. */
 export const PARTIAL_FILE = 'raft/partial';
@@ -16,7 +16,7 @@ const SEGMENT = /^raft\/(\d{12})\.log$/;
 const DIGEST = /^[A-Za-z0-9-]{1,128}$/;
 
 export function segmentFile(sequence: number): string {
-  return `${FOLDER}${String(sequence).padStart(12, '0')}.log`;
+  return `${DIRECTORY}${String(sequence).padStart(12, '0')}.log`;
 }
 
 export function segmentOf(name: string): number | null {
@@ -38,7 +38,7 @@ export function snapshotFile({ index, digest }: Snapshot): string {
       },
     );
   }
-  return `${FOLDER}${index}-${digest}.snapshot`;
+  return `${DIRECTORY}${index}-${digest}.snapshot`;
 }
 
 export function isSnapshotFile(name: string): boolean {

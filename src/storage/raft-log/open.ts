@@ -9,7 +9,7 @@ import { createDurably } from './durable-file.ts';
 import { DurableRaftLog } from './durable-raft-log.ts';
 import { STATE_FILE } from './names.ts';
 import { defaultRaftLogOptions, type RaftLogOptions } from './options.ts';
-import { type Recovered, recover } from './recovery.ts';
+import { type RecoveredLog, recover } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
 import { steps } from './steps.ts';
@@ -29,7 +29,7 @@ export function openRaftLog(
   recover(disk, identity, digest, (outcome) => {
     if (!outcome.ok) return done(outcome);
     const recovered = outcome.value;
-    if (recovered === null) return found(disk, identity, initialState, digest, chosen, done);
+    if (recovered === null) return createLog(disk, identity, initialState, digest, chosen, done);
     const log = logOf(disk, identity, digest, chosen, recovered);
     const opened = { log, restored: restoredOf(recovered) };
     log.beginBoot(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
@@ -40,7 +40,7 @@ export function openRaftLog(
  * Creates a new log. The file with the term and vote is written before the first segment, because
  * recovery would take a segment without that file to mean that the vote was lost.
  */
-function found(
+function createLog(
   disk: Disk,
   identity: RaftLogIdentity,
   initialState: Restored,
@@ -63,7 +63,7 @@ function found(
     ],
     (outcome) => {
       if (!outcome.ok) return done(outcome);
-      const recovered: Recovered = {
+      const recovered: RecoveredLog = {
         vote: stored,
         summary,
         entries: [],
@@ -84,13 +84,13 @@ function logOf(
   identity: RaftLogIdentity,
   digest: SnapshotDigest,
   options: RaftLogOptions,
-  recovered: Recovered,
+  recovered: RecoveredLog,
 ): DurableRaftLog {
   const files = new SnapshotFiles(disk, identity, digest, recovered.partial);
   return new DurableRaftLog(disk, identity, options, files, recovered);
 }
 
-function restoredOf({ vote, summary, entries, partial }: Recovered): Restored {
+function restoredOf({ vote, summary, entries, partial }: RecoveredLog): Restored {
   const { snapshot, compacted, commit, lostEnd } = summary;
   return {
     hardState: { term: vote.term, vote: vote.vote, commit },

@@ -6,7 +6,7 @@
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
-import { reaches } from '../../protocols/raft/damage.ts';
+import { isAtOrBeyond } from '../../protocols/raft/damage.ts';
 import type { LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
@@ -18,9 +18,9 @@ import {
   type SegmentHeader,
 } from './formats/segment-header.ts';
 import { readReceived, readSnapshotHeader } from './formats/snapshot-format.ts';
-import { corrupt } from './log-error.ts';
+import { corruptLogError } from './log-error.ts';
 import {
-  FOLDER,
+  DIRECTORY,
   isSnapshotFile,
   PARTIAL_FILE,
   STATE_FILE,
@@ -35,7 +35,7 @@ import type { SegmentEnd } from './segment-writer.ts';
 import type { PartialFile } from './snapshot-files.ts';
 import { readVote, type StoredVote, VOTE_FILE_BYTES } from './vote-file.ts';
 
-export interface Recovered {
+export interface RecoveredLog {
   readonly vote: StoredVote;
   readonly summary: LogSummary;
   readonly entries: readonly Entry[];
@@ -54,7 +54,7 @@ export interface SegmentSpan {
   readonly lastIndex: number;
 }
 
-interface Read {
+interface LoadedSegment {
   readonly file: string;
   readonly bytes: Uint8Array;
   readonly header: SegmentHeader;
@@ -69,11 +69,11 @@ export function recover(
   disk: Disk,
   identity: RaftLogIdentity,
   digest: SnapshotDigest,
-  done: Completion<Recovered | null>,
+  done: Completion<RecoveredLog | null>,
 ): void {
-  disk.list(FOLDER, (listed) => {
-    if (!listed.ok) return done(listed);
-    const files = listed.value;
+  disk.list(DIRECTORY, (listing) => {
+    if (!listing.ok) return done(listing);
+    const files = listing.value;
     disk.readAt(STATE_FILE, 0, VOTE_FILE_BYTES, (state) => {
       if (!state.ok) return done(state);
       const found = outcomeOf(() => segmentsAndVote(files, state.value, identity));
@@ -90,7 +90,7 @@ export function recover(
           readPartial(disk, identity, summary.snapshot, (partial) => {
             if (!partial.ok) return done(partial);
             const recovered = { ...replayed.value, partial: partial.value };
-            tidy(disk, files, recovered, done);
+            removeUnreferencedFiles(disk, files, recovered, done);
           });
         });
       });
@@ -112,11 +112,11 @@ function segmentsAndVote(
   const vote = hasState ? readVote(state, identity, STATE_FILE) : null;
   if (all.length === 0) {
     if (!hasState || vote?.newestSegment === 0) return null;
-    throw corrupt(FOLDER, 0, 'the vote file exists, but all log segments are missing');
+    throw corruptLogError(DIRECTORY, 0, 'the vote file exists, but all log segments are missing');
   }
   const newest = vote?.newestSegment ?? 0;
   if (!all.some((sequence) => sequence >= newest)) {
-    throw corrupt(segmentFile(newest), 0, 'the newest log segment is missing');
+    throw corruptLogError(segmentFile(newest), 0, 'the newest log segment is missing');
   }
   // A crash may undo the removal of some compacted segments. Use only the segments after the last
   // gap.
@@ -130,32 +130,32 @@ function readSegments(
   identity: RaftLogIdentity,
   files: readonly DiskFile[],
   sequences: readonly number[],
-  done: Completion<readonly Read[]>,
+  done: Completion<readonly LoadedSegment[]>,
 ): void {
   const sizes = new Map(files.map(({ name, size }) => [name, size]));
-  function* readAll(): Steps<readonly Read[]> {
-    const reads: Read[] = [];
+  function* readAll(): Steps<readonly LoadedSegment[]> {
+    const reads: LoadedSegment[] = [];
     for (const sequence of sequences) {
       const file = segmentFile(sequence);
       const bytes = yield* call<Uint8Array>((next) =>
         disk.readAt(file, 0, sizes.get(file) ?? 0, next),
       );
-      reads.push(segmentRead(file, bytes, sequence, identity));
+      reads.push(parseSegment(file, bytes, sequence, identity));
     }
     return reads;
   }
   runPlainSteps(readAll(), done);
 }
 
-function segmentRead(
+function parseSegment(
   file: string,
   bytes: Uint8Array,
   sequence: number,
   identity: RaftLogIdentity,
-): Read {
+): LoadedSegment {
   const { header, end } = readSegmentHeader(bytes, identity, file);
   if (header.sequence !== sequence) {
-    throw corrupt(
+    throw corruptLogError(
       file,
       0,
       `the file holds segment ${header.sequence}, which does not match its name`,
@@ -164,18 +164,22 @@ function segmentRead(
   return { file, bytes, header, from: end };
 }
 
-function replay(segments: readonly Read[], stored: StoredVote | null): Omit<Recovered, 'partial'> {
+function replay(
+  segments: readonly LoadedSegment[],
+  stored: StoredVote | null,
+): Omit<RecoveredLog, 'partial'> {
   const [oldest] = segments;
   const newest = segments.at(-1);
-  if (oldest === undefined || newest === undefined) throw corrupt(FOLDER, 0, 'no segment');
+  if (oldest === undefined || newest === undefined)
+    throw corruptLogError(DIRECTORY, 0, 'no segment');
   const log = new Replay(oldest.header);
   const spans: SegmentSpan[] = [];
   let end: SegmentEnd | null = null;
   let damage: TailDamage | null = null;
-  let lastBatch: Recovered['lastBatch'] = null;
+  let lastBatch: RecoveredLog['lastBatch'] = null;
   for (const [at, { file, bytes, header, from }] of segments.entries()) {
     if (end !== null && end.nextBatch !== header.nextBatch) {
-      throw corrupt(file, 0, 'it does not follow the segment before it');
+      throw corruptLogError(file, 0, 'it does not follow the segment before it');
     }
     const { sequence, nextBatch } = header;
     const syncedEnd = segments[at + 1]?.header.previousEnd ?? null;
@@ -197,7 +201,7 @@ function replay(segments: readonly Read[], stored: StoredVote | null): Omit<Reco
     const offset = scan.batches.at(-1)?.header.syncedEnd ?? null;
     lastBatch = offset === null ? null : { offset, bytes: bytes.subarray(offset, scan.end) };
   }
-  if (end === null) throw corrupt(FOLDER, 0, 'no segment');
+  if (end === null) throw corruptLogError(DIRECTORY, 0, 'no segment');
   const { last, commit, snapshot, compacted } = log;
   const vote = voteOf(stored, last);
   const lostEnd = lostEndOf(newest.header.lostEnd, damage, last, vote.term);
@@ -223,17 +227,17 @@ function voteOf(stored: StoredVote | null, last: LogPosition): StoredVote {
  * past it again.
  */
 function lostEndOf(
-  known: LogPosition | null,
+  knownPosition: LogPosition | null,
   damage: TailDamage | null,
   last: LogPosition,
   term: number,
 ): LogPosition | null {
-  let lost = known;
+  let lost = knownPosition;
   if (damage !== null) {
     const now = 'last' in damage ? damage.last : { index: last.index + damage.entriesMax, term };
-    if (lost === null || reaches(now, lost)) lost = now;
+    if (lost === null || isAtOrBeyond(now, lost)) lost = now;
   }
-  return lost === null || reaches(last, lost) ? null : lost;
+  return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
 
 function checkSnapshot(
@@ -253,17 +257,18 @@ function checkSnapshot(
     const bytes = outcome.value;
     if (bytes.length === 0) {
       const what = 'this saved copy of the cluster state is missing or empty';
-      return done(failed(corrupt(file, 0, what)));
+      return done(failed(corruptLogError(file, 0, what)));
     }
     const header = outcomeOf(() => readSnapshotHeader(bytes, identity, file));
     if (!header.ok) return done(header);
     const { dataAt, snapshot: stored } = header.value;
     const data = bytes.subarray(dataAt, dataAt + snapshot.sizeBytes);
-    const isIt = stored.index === snapshot.index && stored.digest === snapshot.digest;
+    const isSameSnapshot = stored.index === snapshot.index && stored.digest === snapshot.digest;
     hashParts(digest, [data], (sum) => {
-      const isSound = isIt && data.length === snapshot.sizeBytes && sum === snapshot.digest;
+      const isSound =
+        isSameSnapshot && data.length === snapshot.sizeBytes && sum === snapshot.digest;
       const what = 'this saved copy of the cluster state does not match the checksum in its name';
-      done(isSound ? succeeded(undefined) : failed(corrupt(file, dataAt, what)));
+      done(isSound ? succeeded(undefined) : failed(corruptLogError(file, dataAt, what)));
     });
   });
 }
@@ -288,11 +293,11 @@ function readPartial(
 }
 
 /** Removes unreferenced files, which a crash left before a rename or during a removal. */
-function tidy(
+function removeUnreferencedFiles(
   disk: Disk,
   files: readonly DiskFile[],
-  recovered: Recovered,
-  done: Completion<Recovered>,
+  recovered: RecoveredLog,
+  done: Completion<RecoveredLog>,
 ): void {
   const { summary, segments, partial } = recovered;
   const oldest = segments[0]?.sequence ?? 0;

@@ -4,12 +4,12 @@ import type { Entry, Snapshot } from '../../protocols/raft/types.ts';
 import type { Batch } from './formats/batch-format.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';
-import { corrupt } from './log-error.ts';
+import { corruptLogError } from './log-error.ts';
 
 export class Replay {
   /** The contiguous entries that follow {@link #before}. */
   #entries: Entry[] = [];
-  #before: LogPosition;
+  #positionBeforeEntries: LogPosition;
   #last: LogPosition;
   #commit: number;
   #snapshot: Snapshot;
@@ -17,7 +17,7 @@ export class Replay {
 
   /** Starts from the summary in the oldest segment's header. */
   constructor({ last, commit, snapshot, compacted }: LogSummary) {
-    this.#before = last;
+    this.#positionBeforeEntries = last;
     this.#last = last;
     this.#commit = commit;
     this.#snapshot = snapshot;
@@ -40,11 +40,12 @@ export class Replay {
   /** Throws `ERR_DWCP_CORRUPT` if the batch does not continue the log. */
   take({ header, records, end }: Batch, file: string): void {
     for (const record of records) {
-      if (!this.#take(record)) throw corrupt(file, end, 'its log entries are not consecutive');
+      if (!this.#applyRecord(record))
+        throw corruptLogError(file, end, 'its log entries are not consecutive');
     }
     const { index, term } = header.last;
     if (index !== this.#last.index || term !== this.#last.term) {
-      throw corrupt(
+      throw corruptLogError(
         file,
         end,
         `the log ends at ${this.#last.index}, but a batch header says ${index}`,
@@ -57,13 +58,17 @@ export class Replay {
   entries(file: string): readonly Entry[] {
     const base = (this.#compacted ?? this.#snapshot).index;
     if (this.#last.index <= base) return [];
-    if (this.#before.index > base) {
-      throw corrupt(file, 0, `the entries from ${base + 1} to ${this.#before.index} are missing`);
+    if (this.#positionBeforeEntries.index > base) {
+      throw corruptLogError(
+        file,
+        0,
+        `the entries from ${base + 1} to ${this.#positionBeforeEntries.index} are missing`,
+      );
     }
-    return this.#entries.slice(base - this.#before.index);
+    return this.#entries.slice(base - this.#positionBeforeEntries.index);
   }
 
-  #take(record: LogRecord): boolean {
+  #applyRecord(record: LogRecord): boolean {
     switch (record.type) {
       case 'entry':
         return this.#append(record.entry);
@@ -83,12 +88,12 @@ export class Replay {
   #append(entry: Entry): boolean {
     const { index, term } = entry;
     if (index > this.#last.index + 1) return false;
-    if (index <= this.#before.index) {
+    if (index <= this.#positionBeforeEntries.index) {
       this.#entries = [];
-      this.#before = { index: index - 1, term: 0 };
+      this.#positionBeforeEntries = { index: index - 1, term: 0 };
     }
-    this.#entries.length = index - this.#before.index - 1;
-    const previous = this.#entries.at(-1)?.term ?? this.#before.term;
+    this.#entries.length = index - this.#positionBeforeEntries.index - 1;
+    const previous = this.#entries.at(-1)?.term ?? this.#positionBeforeEntries.term;
     if (term < previous) return false;
     this.#entries.push(entry);
     this.#last = { index, term };
@@ -97,7 +102,7 @@ export class Replay {
 
   #replace({ index, term }: Snapshot): void {
     this.#entries = [];
-    this.#before = { index, term };
+    this.#positionBeforeEntries = { index, term };
     this.#last = { index, term };
     this.#compacted = null;
   }

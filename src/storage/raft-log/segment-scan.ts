@@ -18,7 +18,7 @@ import {
   SECTOR_BYTES,
 } from './formats/batch-format.ts';
 import { ENTRY_RECORD_BYTES_MIN } from './formats/record-format.ts';
-import { corrupt } from './log-error.ts';
+import { corruptLogError } from './log-error.ts';
 
 export interface ScannedSegment {
   readonly batches: readonly Batch[];
@@ -59,7 +59,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
   let at = options.from;
   for (;;) {
     if (bytes.length < fileBytes) {
-      throw corrupt(
+      throw corruptLogError(
         file,
         bytes.length,
         `the file is truncated here, but ${fileBytes} bytes were synced`,
@@ -69,8 +69,8 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
     const header = readBatchHeader(bytes, sequence, at);
     const isNext = header?.sequence === options.nextBatch + batches.length;
     if (header === null || !isNext || header.syncedEnd !== at) {
-      if (syncedEnd !== null) throw corrupt(file, at, 'a synced batch is damaged');
-      const damage = damagedFrom(bytes, at, options, batches.length);
+      if (syncedEnd !== null) throw corruptLogError(file, at, 'a synced batch is damaged');
+      const damage = findTailDamage(bytes, at, options, batches.length);
       return { batches, end: at, fileBytes, damage };
     }
     fileBytes = Math.max(fileBytes, header.fileBytes);
@@ -78,7 +78,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
     const read = readBatchRecords(bytes, sequence, at, header);
     if ('damagedAt' in read) {
       const isLast = syncedEnd === null && lastByteFrom(bytes, end) < 0;
-      if (!isLast) throw corrupt(file, read.damagedAt, 'a synced record is damaged');
+      if (!isLast) throw corruptLogError(file, read.damagedAt, 'a synced record is damaged');
       if (bytes.length < fileBytes) continue;
       return { batches, end: at, fileBytes, damage: { at: read.damagedAt, last: header.last } };
     }
@@ -91,7 +91,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
  * Examines the rest of the newest segment when no valid batch header is at `at`. Returns null if
  * only zeros follow, which is the log's normal end. Throws if an intact later batch follows.
  */
-function damagedFrom(
+function findTailDamage(
   bytes: Uint8Array,
   at: number,
   { file, sequence, nextBatch }: ScanOptions,
@@ -100,9 +100,17 @@ function damagedFrom(
   const lastByte = lastByteFrom(bytes, at);
   if (lastByte < 0) return null;
   for (let place = at + SECTOR_BYTES; place <= lastByte; place += SECTOR_BYTES) {
-    const later = readBatchHeader(bytes, sequence, place);
-    if (later !== null && later.sequence > nextBatch + known && later.syncedEnd === place) {
-      throw corrupt(file, at, `a synced batch is damaged; an intact batch follows at ${place}`);
+    const laterHeader = readBatchHeader(bytes, sequence, place);
+    if (
+      laterHeader !== null &&
+      laterHeader.sequence > nextBatch + known &&
+      laterHeader.syncedEnd === place
+    ) {
+      throw corruptLogError(
+        file,
+        at,
+        `a synced batch is damaged; an intact batch follows at ${place}`,
+      );
     }
   }
   const bodyBytes = Math.max(0, lastByte + 1 - at - BATCH_HEADER_BYTES);

@@ -12,7 +12,7 @@ import { createDurably } from './durable-file.ts';
 import { SECTOR_BYTES, sectorEnd, writeBatch } from './formats/batch-format.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import { type LogSummary, writeSegmentHeader } from './formats/segment-header.ts';
-import { atPlace } from './log-error.ts';
+import { withFileAndOffset } from './log-error.ts';
 import { segmentFile } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
 import { type Step, steps } from './steps.ts';
@@ -125,7 +125,7 @@ export class SegmentWriter {
    */
   #lengthen(to: number, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
-    this.#synced(to, (next) => this.#disk.truncate(name, to, next), done);
+    this.#changeAndSync(to, (next) => this.#disk.truncate(name, to, next), done);
   }
 
   #writeZeros(from: number, to: number, done: Completion<void>): void {
@@ -135,11 +135,11 @@ export class SegmentWriter {
 
   #writeAndSync(offset: number, bytes: Uint8Array, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
-    this.#synced(offset, (next) => this.#disk.writeAt(name, offset, bytes, next), done);
+    this.#changeAndSync(offset, (next) => this.#disk.writeAt(name, offset, bytes, next), done);
   }
 
   /** Queues the change and the sync together. The disk performs them in order. */
-  #synced(offset: number, change: Step, done: Completion<void>): void {
+  #changeAndSync(offset: number, change: Step, done: Completion<void>): void {
     const name = segmentFile(this.sequence);
     let changed: Outcome<void> | null = null;
     change((outcome) => {
@@ -147,7 +147,7 @@ export class SegmentWriter {
     });
     this.#disk.fdatasync(name, (synced) => {
       const outcome = changed?.ok === false ? changed : synced;
-      done(outcome.ok ? outcome : failed(atPlace(name, offset, outcome.error)));
+      done(outcome.ok ? outcome : failed(withFileAndOffset(name, offset, outcome.error)));
     });
   }
 }

@@ -12,7 +12,7 @@ import {
   writeReceived,
   writeSnapshotHeader,
 } from './formats/snapshot-format.ts';
-import { atPlace, corrupt } from './log-error.ts';
+import { corruptLogError, withFileAndOffset } from './log-error.ts';
 import { PARTIAL_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
 import { type Step, steps } from './steps.ts';
 
@@ -67,7 +67,9 @@ export class SnapshotFiles {
     work.push((next) => disk.fdatasync(temporary, next));
     work.push((next) => disk.rename(temporary, name, next));
     work.push((next) => disk.syncDir(next));
-    steps(work, (outcome) => done(outcome.ok ? outcome : failed(atPlace(name, 0, outcome.error))));
+    steps(work, (outcome) =>
+      done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
+    );
   }
 
   /** Writes consecutive chunks of one snapshot, with one sync for all of them. */
@@ -80,7 +82,10 @@ export class SnapshotFiles {
         isNew = true;
       }
       const partial = this.#partial;
-      assert(partial !== null && isSame(partial.layout.snapshot, snapshot), 'a begun snapshot');
+      assert(
+        partial !== null && isSameSnapshot(partial.layout.snapshot, snapshot),
+        'a begun snapshot',
+      );
       assert(partial.writtenBytes === offset, 'chunks of a snapshot come in order');
       partial.writtenBytes += data.length;
       const { dataAt } = partial.layout;
@@ -96,7 +101,8 @@ export class SnapshotFiles {
     );
     if (isNew) work.push((next) => this.#disk.syncDir(next));
     steps(work, (outcome) => {
-      if (!outcome.ok) return done(failed(atPlace(PARTIAL_FILE, syncedBytes, outcome.error)));
+      if (!outcome.ok)
+        return done(failed(withFileAndOffset(PARTIAL_FILE, syncedBytes, outcome.error)));
       partial.syncedBytes = writtenBytes;
       done(outcome);
     });
@@ -110,7 +116,7 @@ export class SnapshotFiles {
     const name = snapshotFile(snapshot);
     const partial = this.#partial;
     this.#partial = null;
-    if (partial === null || !isSame(partial.layout.snapshot, snapshot)) {
+    if (partial === null || !isSameSnapshot(partial.layout.snapshot, snapshot)) {
       assert(snapshot.sizeBytes === 0, 'a snapshot is installed after it was received');
       return createDurably(
         this.#disk,
@@ -122,13 +128,13 @@ export class SnapshotFiles {
     assert(partial.syncedBytes === snapshot.sizeBytes, 'a snapshot is installed when it is whole');
     steps(
       [(next) => this.#disk.rename(PARTIAL_FILE, name, next), (next) => this.#disk.syncDir(next)],
-      (outcome) => done(outcome.ok ? outcome : failed(atPlace(name, 0, outcome.error))),
+      (outcome) => done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
     );
   }
 
   discardReceived(snapshot: Snapshot, done: Completion<void>): void {
     const partial = this.#partial;
-    const isOther = partial !== null && !isSame(partial.layout.snapshot, snapshot);
+    const isOther = partial !== null && !isSameSnapshot(partial.layout.snapshot, snapshot);
     if (!isOther) this.#partial = null;
     // Keep the partial file if it belongs to another snapshot. In that case remove a file that does
     // not exist, only so that `done` is still called asynchronously.
@@ -149,9 +155,9 @@ export class SnapshotFiles {
     const name = snapshot.sizeBytes === 0 ? PARTIAL_FILE : snapshotFile(snapshot);
     const { layout } = writeSnapshotHeader(this.#identity, snapshot);
     this.#disk.readAt(name, layout.dataAt + offset, Math.max(0, length), (outcome) => {
-      if (!outcome.ok) return done(failed(atPlace(name, offset, outcome.error)));
+      if (!outcome.ok) return done(failed(withFileAndOffset(name, offset, outcome.error)));
       if (outcome.value.length < length) {
-        return done(failed(corrupt(name, offset, 'the snapshot is truncated or missing')));
+        return done(failed(corruptLogError(name, offset, 'the snapshot is truncated or missing')));
       }
       done(outcome);
     });
@@ -159,10 +165,10 @@ export class SnapshotFiles {
 
   verify(snapshot: Snapshot, done: Completion<boolean>): void {
     const layout = this.#partial?.layout ?? null;
-    const isHere = layout !== null && isSame(layout.snapshot, snapshot);
-    const length = isHere ? snapshot.sizeBytes : 0;
+    const isPartialOfSnapshot = layout !== null && isSameSnapshot(layout.snapshot, snapshot);
+    const length = isPartialOfSnapshot ? snapshot.sizeBytes : 0;
     this.#disk.readAt(PARTIAL_FILE, layout?.dataAt ?? 0, length, (outcome) => {
-      if (!outcome.ok) return done(failed(atPlace(PARTIAL_FILE, 0, outcome.error)));
+      if (!outcome.ok) return done(failed(withFileAndOffset(PARTIAL_FILE, 0, outcome.error)));
       const data = outcome.value;
       hashParts(this.#digest, [data], (digest) =>
         done(succeeded(data.length === snapshot.sizeBytes && digest === snapshot.digest)),
@@ -181,6 +187,6 @@ export class SnapshotFiles {
   }
 }
 
-function isSame(one: Snapshot, other: Snapshot): boolean {
+function isSameSnapshot(one: Snapshot, other: Snapshot): boolean {
   return one.index === other.index && one.digest === other.digest;
 }

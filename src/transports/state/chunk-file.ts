@@ -41,14 +41,16 @@ function isChunk(value: Partial<StateChunk> | null): boolean {
  */
 export async function pack(bytes: Uint8Array): Promise<{ chunk: StateChunk; stored: Uint8Array }> {
   const stored =
-    ((await smaller(bytes.subarray(0, SAMPLE_BYTES))) && (await smaller(bytes))) ?? bytes;
+    ((await compressIfSmaller(bytes.subarray(0, SAMPLE_BYTES))) &&
+      (await compressIfSmaller(bytes))) ??
+    bytes;
   return {
     stored,
     chunk: { hash: await hashOf(stored), sizeBytes: bytes.length, storedBytes: stored.length },
   };
 }
 
-async function smaller(bytes: Uint8Array): Promise<Uint8Array | null> {
+async function compressIfSmaller(bytes: Uint8Array): Promise<Uint8Array | null> {
   const { compress } = await import('lz4-napi');
   const packed = await compress(bytes);
   return packed.length <= PACKED_SHARE_MAX * bytes.length ? packed : null;
@@ -68,7 +70,10 @@ export async function unpack(
 }
 
 /** Returns the chunk's stored bytes, or null if the file does not match its size and hash. */
-export async function verified(file: FileHandle, chunk: StateChunk): Promise<Buffer | null> {
+export async function readVerifiedChunk(
+  file: FileHandle,
+  chunk: StateChunk,
+): Promise<Buffer | null> {
   const padded = Buffer.allocUnsafe(paddedBytes(chunk));
   const { bytesRead } = await file.read(padded, 0, padded.length, 0);
   const stored = padded.subarray(0, chunk.storedBytes);

@@ -4,13 +4,17 @@
  */
 import { rename, rm } from 'node:fs/promises';
 import { createPageSet, DiskImage, mapRegion } from '../../native.ts';
-import type { ChunkLanding, ChunkTransfer, LandingEvent } from '../../ports/group/shared-state.ts';
+import type {
+  ChunkReceiveEvent,
+  ChunkReceiver,
+  ChunkTransfer,
+} from '../../ports/group/shared-state.ts';
 import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { PAGE_BYTES, paddedBytes, shelfError, verified, withFile } from './chunk-file.ts';
+import { PAGE_BYTES, paddedBytes, readVerifiedChunk, shelfError, withFile } from './chunk-file.ts';
 
-interface Running {
+interface RunningTransfer {
   /** Settles once the transfer has closed its file. */
   readonly ended: Promise<void>;
   close(): void;
@@ -26,7 +30,7 @@ const CLOSED = new DwcpError(
 class OpenTransfer {
   end: (error: DwcpError | null) => void = () => {};
   #isOver = false;
-  readonly #over = new Promise<DwcpError | null>((resolve) => {
+  readonly #endResult = new Promise<DwcpError | null>((resolve) => {
     this.end = (error) => {
       this.#isOver = true;
       resolve(error);
@@ -36,7 +40,7 @@ class OpenTransfer {
   async carry(region: Region, open: () => { close(): void }): Promise<void> {
     try {
       const transfer = this.#isOver ? null : open();
-      const error = await this.#over;
+      const error = await this.#endResult;
       transfer?.close();
       if (error !== null) throw error;
     } finally {
@@ -49,7 +53,7 @@ export function serveChunk(
   path: string,
   link: BulkLink,
   { chunk, transferId }: ChunkTransfer,
-): Running {
+): RunningTransfer {
   const carriage = new OpenTransfer();
   const ended = withFile(path, 'r+', ({ fd }) => {
     const region = mapRegion({ fd, sizeBytes: paddedBytes(chunk), offsetBytes: 0 });
@@ -70,15 +74,15 @@ export function serveChunk(
  * Receives a chunk into a temporary file, which is renamed to `path` only once it is verified and
  * durable.
  */
-export function landChunk(
+export function receiveChunkToFile(
   path: string,
   link: BulkLink,
   { state, chunk, peer, transferId }: ChunkTransfer,
-  listener: (event: LandingEvent) => void,
-): ChunkLanding & Running {
+  listener: (event: ChunkReceiveEvent) => void,
+): ChunkReceiver & RunningTransfer {
   const carriage = new OpenTransfer();
   const part = `${path}.${transferId}`;
-  const landed = withFile(part, 'w+', async (file) => {
+  const written = withFile(part, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
     const image = new DiskImage(paddedBytes(chunk), null, file.fd);
     const region = image.writeRegion();
@@ -90,7 +94,7 @@ export function landChunk(
       return receiver;
     });
     await carried.finally(() => image.close({ flushes: false }));
-    if ((await verified(file, chunk)) === null) {
+    if ((await readVerifiedChunk(file, chunk)) === null) {
       const what = `received corrupt data from ${peer}: a part of "${state.name}", which an application on ${state.origin} published to the cluster, does not match the hash that ${state.origin} announced`;
       throw new DwcpError('ERR_DWCP_CORRUPT', what, {
         hint: 'Have the application publish the data again. If this repeats, check the disk and memory of the sending host.',
@@ -99,7 +103,7 @@ export function landChunk(
     await file.datasync();
     await rename(part, path);
   });
-  const ended = landed.then(
+  const ended = written.then(
     () => listener({ type: 'verified' }),
     async (error: unknown) => {
       listener({ type: 'failed', error: shelfError(error) });

@@ -1,6 +1,7 @@
 /** Network addresses: IPv4, IPv6 and host names. */
-import type { Form } from './form.ts';
-import { whole } from './number.ts';
+
+import { integerInRange } from './number.ts';
+import type { Validator } from './validator.ts';
 
 export interface Address {
   /** An IPv6 address has no brackets here. */
@@ -10,9 +11,9 @@ export interface Address {
 
 const NAME = /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_-]+)*\.?$/;
 
-export const port: Form<number> = whole({ min: 0, max: 65_535 });
+export const port: Validator<number> = integerInRange({ min: 0, max: 65_535 });
 
-export const host: Form<string> = {
+export const host: Validator<string> = {
   allowed: 'an address or the name of a host, such as 10.0.0.1, ::1 or host-a.example',
   read: (value) => {
     if (typeof value !== 'string') return null;
@@ -24,14 +25,14 @@ export const host: Form<string> = {
 };
 
 /** Accepts `HOST:PORT` or `{ host, port }`. Port 0 lets the kernel choose. */
-export const address: Form<Address> = {
+export const address: Validator<Address> = {
   allowed:
     'HOST:PORT with a port from 0 to 65535, such as 10.0.0.1:7000, [::1]:7000 or host-a:7000',
   read: (value) => {
     const parts = typeof value === 'string' ? partsOf(value.trim()) : value;
     if (typeof parts !== 'object' || parts === null) return null;
-    const said = parts as { readonly host?: unknown; readonly port?: unknown };
-    const [name, number] = [host.read(said.host), port.read(said.port)];
+    const fields = parts as { readonly host?: unknown; readonly port?: unknown };
+    const [name, number] = [host.read(fields.host), port.read(fields.port)];
     return name === null || number === null ? null : { host: name, port: number };
   },
 };

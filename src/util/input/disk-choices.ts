@@ -1,8 +1,9 @@
 /** The operator's per-disk choices for a migration, keyed by disk name. */
-import { type Form, record } from './form.ts';
-import { path } from './name.ts';
 
-export const diskChoices: Form<Readonly<Record<string, string>>> = {
+import { path } from './name.ts';
+import { record, type Validator } from './validator.ts';
+
+export const diskChoices: Validator<Readonly<Record<string, string>>> = {
   allowed: 'for each disk by its name: copy, shared, or a full path at the destination',
   read: (value) => {
     const choices = record.read(value);

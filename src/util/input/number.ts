@@ -3,7 +3,7 @@
  * variables.
  */
 import { parseBytes } from '../units.ts';
-import type { Form } from './form.ts';
+import type { Validator } from './validator.ts';
 
 export interface Range {
   readonly min: number;
@@ -11,7 +11,7 @@ export interface Range {
   readonly multipleOf?: number;
 }
 
-export function whole({ min, max, multipleOf = 1 }: Range): Form<number> {
+export function integerInRange({ min, max, multipleOf = 1 }: Range): Validator<number> {
   const step = multipleOf === 1 ? '' : `, in steps of ${multipleOf}`;
   return {
     allowed: `a whole number from ${min} to ${max}${step}`,
@@ -23,7 +23,7 @@ export function whole({ min, max, multipleOf = 1 }: Range): Form<number> {
   };
 }
 
-export function real({ min, max }: Range): Form<number> {
+export function numberInRange({ min, max }: Range): Validator<number> {
   return {
     allowed: `a number from ${min} to ${max}`,
     read: (value) => {
@@ -35,23 +35,23 @@ export function real({ min, max }: Range): Form<number> {
 }
 
 /** Bytes, or bytes per second, as a number or as people write them: `512MiB`, `1Gbit/s`. */
-export function amount(allowed: string, range: Range): Form<number> {
-  const { read } = whole(range);
+export function byteAmount(allowed: string, range: Range): Validator<number> {
+  const { read } = integerInRange(range);
   return { allowed, read: (value) => read(typeof value === 'string' ? sizeOf(value) : value) };
 }
 
 /** Accepts one of the keywords in any letter case, and returns its canonical spelling. */
-export function word<W extends string>(words: readonly W[]): Form<W> {
+export function keyword<W extends string>(keywords: readonly W[]): Validator<W> {
   return {
-    allowed: words.length === 1 ? `${words[0]}` : `one of: ${words.join(', ')}`,
+    allowed: keywords.length === 1 ? `${keywords[0]}` : `one of: ${keywords.join(', ')}`,
     read: (value) => {
       const text = typeof value === 'string' ? value.trim().toLowerCase() : null;
-      return words.find((each) => each.toLowerCase() === text) ?? null;
+      return keywords.find((each) => each.toLowerCase() === text) ?? null;
     },
   };
 }
 
-export const flag: Form<boolean> = {
+export const flag: Validator<boolean> = {
   allowed: 'true or false',
   read: (value) => (typeof value === 'boolean' ? value : (FLAGS.get(value) ?? null)),
 };
@@ -62,7 +62,7 @@ const FLAGS: ReadonlyMap<unknown, boolean> = new Map([
 ]);
 
 /** Accepts a value that either validator accepts. If both do, the first one's result is used. */
-export function either<A, B>(one: Form<A>, other: Form<B>): Form<A | B> {
+export function either<A, B>(one: Validator<A>, other: Validator<B>): Validator<A | B> {
   return {
     allowed: `${one.allowed}, or ${other.allowed}`,
     read: (value) => one.read(value) ?? other.read(value),

@@ -1,6 +1,6 @@
-import type { Form } from './form.ts';
+import type { Validator } from './validator.ts';
 
-export const httpUrl: Form<string> = {
+export const httpUrl: Validator<string> = {
   allowed: 'an http or https URL without user and password, such as http://127.0.0.1:4318',
   read: (value) => {
     if (typeof value !== 'string' || !URL.canParse(value)) return null;

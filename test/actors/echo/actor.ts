@@ -17,17 +17,17 @@ export function echoProtocol(core: EchoCore): Protocol {
         name: 'echo',
         mailboxLimit: 64,
         initialState: () => core,
-        behavior: (state, news, context) => {
+        behavior: (state, message, context) => {
           const step = (input: EchoInput): void => {
             for (const { to, echo } of state.step(input)) {
               context.effect(() => send(to, Wire.encode(echo).finish()));
             }
           };
-          if (news.type === 'linkUp') step({ type: 'peerUp', peer: news.peer });
-          if (news.type === 'envelope') {
-            const heard = Wire.decode(news.envelope.body ?? new Uint8Array());
-            const echo = Wire.toObject(heard, { longs: Number, defaults: true }) as Echo;
-            step({ type: 'heard', peer: news.peer, echo });
+          if (message.type === 'linkUp') step({ type: 'peerUp', peer: message.peer });
+          if (message.type === 'envelope') {
+            const received = Wire.decode(message.envelope.body ?? new Uint8Array());
+            const echo = Wire.toObject(received, { longs: Number, defaults: true }) as Echo;
+            step({ type: 'heard', peer: message.peer, echo });
           }
           return state;
         },

@@ -12,15 +12,18 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
   group.until(() => FOUR.every((name) => group.runs(name)), 'all run');
   const { ownership } = group.node('a');
   const attestations = new Map<string, Uint8Array | null>();
-  const parts = {
+  const dependencies = {
     ownership,
     storage: new DiskStorage(group.host('a').disk),
-    insist: () => {},
+    proposeUntilApplied: () => {},
     log: () => {},
   };
-  const isHeard = (attestation: Uint8Array | null = null): boolean => {
+  const isAccepted = (attestation: Uint8Array | null = null): boolean => {
     const envelope = { resumed: { migrationId: 'm2', word: attestation } };
-    return new MigrationShell('m2', null, parts).translate({ type: 'envelope', envelope }) !== null;
+    return (
+      new MigrationShell('m2', null, dependencies).translate({ type: 'envelope', envelope }) !==
+      null
+    );
   };
   for (const migrationId of ['m1', 'm2']) {
     const vm = `vm-${migrationId}`;
@@ -47,7 +50,7 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
   }
   attestations.set('nothing', null).set('garbage', Uint8Array.of(255));
   assert.deepEqual(
-    [...attestations].filter(([, attestation]) => isHeard(attestation)).map(([name]) => name),
+    [...attestations].filter(([, attestation]) => isAccepted(attestation)).map(([name]) => name),
     ['b m2'],
   );
 });

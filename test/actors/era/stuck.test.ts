@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calmPlan, World } from '../../../sim/index.ts';
-import { simPbftParts } from '../../../sim/pbft/parts.ts';
+import { simPbftDependencies } from '../../../sim/pbft/dependencies.ts';
 import { sha256 } from '../../../sim/pbft/signing.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import type { ReplicaCommand } from '../../../src/actors/consensus/messages.ts';
@@ -14,7 +14,7 @@ import { DiskStorage } from '../../../src/storage/records.ts';
 const members = [...'abcd'];
 
 function boot(host: SimHost, options: Pick<PbftReplicaOptions, 'send' | 'onStatus'>): void {
-  const { openKeys, openLog } = simPbftParts(host, new DiskStorage(host.disk), assert.fail);
+  const { openKeys, openLog } = simPbftDependencies(host, new DiskStorage(host.disk), assert.fail);
   const application = {
     execute: () => new Uint8Array(),
     encode: () => new Uint8Array(),

@@ -1,7 +1,7 @@
 /** A source and a destination share one log, which applies commands only when the test says so. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { simulatedVoterKey } from '../../../sim/pbft/parts.ts';
+import { simulatedVoterKey } from '../../../sim/pbft/dependencies.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { VerifyingOwnership } from '../../../src/actors/era/verifying-ownership.ts';
 import type { Ownership } from '../../../src/ports/group/ownership.ts';
@@ -9,7 +9,7 @@ import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 
 const initialVoters = [...'abcd'];
-const MOVE = { vm: 'vm1', epoch: 1, migrationId: 'm1' } as const;
+const MIGRATION = { vm: 'vm1', epoch: 1, migrationId: 'm1' } as const;
 
 function prepared(engine: EngineName) {
   const log = new AppliedLog({ initialVoters, engine }, () => {});
@@ -24,7 +24,7 @@ function prepared(engine: EngineName) {
     group: () => log.group(),
   };
   log.machine.apply({ type: 'register', vm: 'vm1', host: 'a' });
-  log.machine.apply({ type: 'prepare', ...MOVE, from: 'a', to: 'b' });
+  log.machine.apply({ type: 'prepare', ...MIGRATION, from: 'a', to: 'b' });
   const answers: unknown[] = [];
   return {
     log,
@@ -32,7 +32,7 @@ function prepared(engine: EngineName) {
     source: new VerifyingOwnership('a', inner, log),
     commit: () =>
       new VerifyingOwnership('b', inner, log).propose(
-        { type: 'commit', ...MOVE, host: 'b' },
+        { type: 'commit', ...MIGRATION, host: 'b' },
         null,
         (outcome) => {
           answers.push(outcome.ok && outcome.value.vm?.owner);
@@ -53,24 +53,24 @@ test("under PBFT, a migration's commit waits until the source has reported the V
   const { source, commit, run } = prepared('pbft');
   commit();
   assert.deepEqual(run(), []);
-  source.fenced('m1');
+  source.recordFreeze('m1');
   assert.deepEqual(run(), ['b']);
 });
 
 test("a commit that is waiting for the source's freeze is answered when the source aborts the migration", () => {
   const { source, commit, run } = prepared('pbft');
   commit();
-  source.propose({ type: 'abort', ...MOVE, host: 'a', reason: '' }, null, () => {});
+  source.propose({ type: 'abort', ...MIGRATION, host: 'a', reason: '' }, null, () => {});
   assert.deepEqual(run(), ['a']);
 });
 
 test('freezing a VM adds no log entry under Raft, but is logged if the cluster switches to PBFT before the commit', () => {
   const { log, queue, source, commit, run } = prepared('raft');
-  source.fenced('m1');
+  source.recordFreeze('m1');
   assert.equal(queue.length, 0);
   const voterKeys = initialVoters.map((host, at) => simulatedVoterKey(host, at));
-  const motion = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
-  log.machine.apply({ type: 'consent', era: 1, host: 'c', motion, atMs: 1, why: '' });
+  const proposal = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
+  log.machine.apply({ type: 'consent', era: 1, host: 'c', motion: proposal, atMs: 1, why: '' });
   log.beginEra({ initialVoters, lastState: log.machine.encode() });
   commit();
   assert.deepEqual(run(), ['b']);

@@ -66,16 +66,19 @@ onWorld('the stream count stays between 1 and 64 whatever the peer requests', (w
   const a = world.start('a', ['b'], { streams: 'auto' });
   const b = world.start('b', ['a'], { streams: 'auto' });
   world.until(() => streamsOf(a) === 4 && streamsOf(b) === 4);
-  const wish = (linkLaneWish: dwcp.ILinkLaneWish): void => {
+  const requestLaneChange = (laneRequest: dwcp.ILinkLaneWish): void => {
     for (let count = 0; count < 100; count += 1)
-      ups(b)[0]?.link.tell({ type: 'send', envelope: { from: 'link', to: 'link', linkLaneWish } });
+      ups(b)[0]?.link.tell({
+        type: 'send',
+        envelope: { from: 'link', to: 'link', linkLaneWish: laneRequest },
+      });
     world.run(0.05 * SECOND_US);
   };
-  wish({ add: true });
+  requestLaneChange({ add: true });
   assert.deepEqual([streamsOf(a), streamsOf(b)], [64, 64]);
-  for (let index = 0; index < 64; index += 1) wish({ dropStreamIndex: index });
+  for (let index = 0; index < 64; index += 1) requestLaneChange({ dropStreamIndex: index });
   assert.deepEqual([streamsOf(a), streamsOf(b)], [1, 1]);
-  wish({ dropStreamIndex: 99_999 });
+  requestLaneChange({ dropStreamIndex: 99_999 });
   assert.deepEqual([a.reports.length, b.reports.length], [1, 1]);
 });
 

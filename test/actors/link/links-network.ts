@@ -49,7 +49,7 @@ export class LinksNetwork extends SimTcp {
 
   /** Resets the most recently opened connections at both ends. */
   resetNewest(count: number): void {
-    for (const end of this.#openEnds().slice(-2 * count)) end.broke('ECONNRESET');
+    for (const end of this.#openEnds().slice(-2 * count)) end.breakLocally('ECONNRESET');
   }
 
   connections(): number {

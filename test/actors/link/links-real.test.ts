@@ -137,7 +137,7 @@ test('with streams set to auto, a busy link tries an extra stream or drops a slo
   });
   const sizeBytes = 64 * 2 ** 20;
   const region = createRegion({ name: 'climb-a', sizeBytes });
-  const landed = createRegion({ name: 'climb-b', sizeBytes });
+  const received = createRegion({ name: 'climb-b', sizeBytes });
   fillRegion(region, 7, 0);
   const pages = createPageSet(sizeBytes / 4096);
   pages.addAll();
@@ -146,7 +146,7 @@ test('with streams set to auto, a busy link tries an extra stream or drops a slo
   const failures: unknown[] = [];
   const name = { transferId: 1, epoch: 1 };
   let acked = 0;
-  const receiver = up[1].bulk.receivePages({ ...name, region: landed }, (e) => failures.push(e));
+  const receiver = up[1].bulk.receivePages({ ...name, region: received }, (e) => failures.push(e));
   const sender = up[0].bulk.sendPages({ ...name, region }, (event) => {
     if (event.type === 'failed') failures.push(event);
     else acked += 1;
@@ -176,8 +176,8 @@ test('with streams set to auto, a busy link tries an extra stream or drops a slo
   }
   assert.deepEqual(failures, []);
   assert.deepEqual(b.decisions, []);
-  assert.deepEqual(digestPages(landed, 0, 16_384), digestPages(region, 0, 16_384));
-  for (const each of [sender, receiver, region, landed]) each.close();
+  assert.deepEqual(digestPages(received, 0, 16_384), digestPages(region, 0, 16_384));
+  for (const each of [sender, receiver, region, received]) each.close();
 });
 
 test("a refused connection to the data port is reported with the kernel's error and the port to open", async () => {

@@ -33,20 +33,20 @@ export interface TestNode {
   readonly keys: (readonly [string, string] | null)[];
 }
 
-function notingKeys(bulk: BulkTransport, { keys: noted }: TestNode): BulkTransport {
+function withKeyRecording(bulk: BulkTransport, { keys: recordedKeys }: TestNode): BulkTransport {
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
   // Copy the keys now, because the transport wipes them once it has taken them.
-  const note = (keys: BulkKeys | null): void => {
-    noted.push(keys && [hex(keys.sendSecret), hex(keys.receiveSecret)]);
+  const record = (keys: BulkKeys | null): void => {
+    recordedKeys.push(keys && [hex(keys.sendSecret), hex(keys.receiveSecret)]);
   };
   return {
     ...bulk,
     openLink: (options) => {
-      note(options.keys ?? null);
+      record(options.keys ?? null);
       const link = bulk.openLink(options);
       const setKeys = link.setKeys.bind(link);
       link.setKeys = (keys) => {
-        note(keys);
+        record(keys);
         return setKeys(keys);
       };
       return link;
@@ -92,7 +92,7 @@ export class World {
           control.dial(...call);
         },
       },
-      bulk: notingKeys(this.network.bulkOf(machine), node),
+      bulk: withKeyRecording(this.network.bulkOf(machine), node),
       controlListen: { host: nodeId, port: CONTROL_PORT },
       bulkListen: { host: nodeId, port: 0 },
       streams,

@@ -37,7 +37,7 @@ function check(logged: object, view = new NodeView()): string {
   const command = { guestName: 'vm', options: { to: 'b' }, linkBytesPerSec: 0, done };
   runs.receive({ type: 'dryRun', id: 'd1', step: 'begin', ...command }, context as never);
   const accepted = encodeMessage('d1', { type: 'prepareReply', outcome: succeeded({}) });
-  runs.replied('b', 'd1', accepted, context as never);
+  runs.onReply('b', 'd1', accepted, context as never);
   return result;
 }
 

@@ -4,13 +4,16 @@ import { Claims } from '../../../src/actors/node/custody/claims.ts';
 
 for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
   test(`a migration is notified when its source VM process exits (state of the copy: ${copy})`, () => {
-    const heard: unknown[] = [];
-    const source = { copy: () => copy, ref: { tell: (message: unknown) => heard.push(message) } };
-    const parts = {
+    const received: unknown[] = [];
+    const source = {
+      copy: () => copy,
+      ref: { tell: (message: unknown) => received.push(message) },
+    };
+    const dependencies = {
       guests: new Map([['vm', { isGone: true }]]),
       sessions: { sourceOf: () => source },
     };
-    new Claims(parts as never).guestExited('vm');
-    assert.deepEqual(heard, [{ type: 'copyGone' }]);
+    new Claims(dependencies as never).guestExited('vm');
+    assert.deepEqual(received, [{ type: 'copyGone' }]);
   });
 }

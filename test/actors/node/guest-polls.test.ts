@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GuestTable } from '../../../src/actors/node/guests.ts';
-import type { GuestNews, NodeContext } from '../../../src/actors/node/messages.ts';
+import type { GuestMessage, NodeContext } from '../../../src/actors/node/messages.ts';
 import type { NodeActorOptions } from '../../../src/actors/node/options.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
@@ -18,7 +18,7 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
     {
       view: new NodeView(),
       hypervisors: new Map(),
-      offNotes: { drop: () => {} },
+      offRecords: { drop: () => {} },
       ownership: {
         history: () => ({}),
         propose: (_: unknown, __: unknown, done: Completion<null>) => done(succeeded(null)),
@@ -27,8 +27,8 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
     () => {},
   );
   let [nowUs, pollUs] = [0, 0];
-  const tell = (toNews: (value: unknown) => GuestNews) => (value: unknown) =>
-    defer(() => table.receive(toNews(value), context));
+  const tell = (toMessage: (value: unknown) => GuestMessage) => (value: unknown) =>
+    defer(() => table.receive(toMessage(value), context));
   const context = {
     nowUs: () => nowUs,
     effect: defer,

@@ -16,7 +16,7 @@ import {
 
 const NAMES = ['vm1', 'vm2', 'vm3', 'vm4', 'vm5'];
 
-function moveAll(node: TestNode, names = NAMES): Promise<MigrationReceipt>[] {
+function migrateAll(node: TestNode, names = NAMES): Promise<MigrationReceipt>[] {
   return names.map((guestName) => {
     return migrate(node, { to: 'b' }, `move-${guestName}`, { guestName, mayWait: true });
   });
@@ -41,10 +41,10 @@ it('a migration requested right after startup waits for its link, but fails if t
   const { a, b } = await twoNodes({ a: 4, b: 4 });
   const astray = migrate(a, { to: 'z' }, 'astray', { guestName: 'vm2', mayWait: true });
   await assert.rejects(astray, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
-  const [moved] = moveAll(a, ['vm1']);
+  const [migration] = migrateAll(a, ['vm1']);
   await until(() => waiting(a).length === 1, 'it waits');
   connect(a, b);
-  assert.equal((await moved)?.to, 'b');
+  assert.equal((await migration)?.to, 'b');
   await stop(a, b);
 });
 
@@ -57,10 +57,10 @@ describe('migrations beyond the concurrency limit', () => {
       if (event.type !== 'migration' || event.status.isWaiting) return;
       if (!began.includes(event.status.guest)) began.push(event.status.guest);
     });
-    const moves = moveAll(a);
+    const migrations = migrateAll(a);
     await until(() => waiting(a).length === 4, 'four wait');
     assert.deepEqual(waiting(a), NAMES.slice(1));
-    await Promise.all(moves);
+    await Promise.all(migrations);
     assert.deepEqual(began, NAMES);
     assert.deepEqual([a.view.guests.size, b.view.guests.size], [0, 5]);
     await stop(a, b);
@@ -73,7 +73,7 @@ describe('migrations beyond the concurrency limit', () => {
     a.view.events$.subscribe((event) => {
       if (event.type === 'migration' && event.status.error) failures.push(event.status.guest);
     });
-    await Promise.all(moveAll(a, NAMES.slice(0, 3)));
+    await Promise.all(migrateAll(a, NAMES.slice(0, 3)));
     assert.deepEqual([a.view.guests.size, b.view.guests.size], [2, 3]);
     assert.deepEqual(failures, [], 'a full destination is no failure');
     await stop(a, b);
@@ -82,15 +82,17 @@ describe('migrations beyond the concurrency limit', () => {
   it('can be cancelled while queued, and block a second migration of the same VM', async () => {
     const { a, b } = await twoNodes({ a: 1, b: 4 });
     connect(a, b);
-    const moves = moveAll(a);
+    const migrations = migrateAll(a);
     await until(() => waiting(a).length === 4, 'four wait');
     const again = migrate(a, { to: 'b' }, 'again', { guestName: 'vm3', mayWait: true });
     await assert.rejects(again, { code: 'ERR_DWCP_GUEST_STATE', message: /"vm3".* move-vm3/ });
-    const cancelled = assert.rejects(moves[2] ?? assert.fail(), { code: 'ERR_DWCP_CANCELLED' });
+    const cancelled = assert.rejects(migrations[2] ?? assert.fail(), {
+      code: 'ERR_DWCP_CANCELLED',
+    });
     await cancel(a, 'move-vm3');
     await cancelled;
     assert.equal(a.view.migrations.get('move-vm3')?.phase, 'cancelled');
-    await Promise.all(moves.filter((_, index) => index !== 2));
+    await Promise.all(migrations.filter((_, index) => index !== 2));
     assert.deepEqual([...a.view.guests.keys()], ['vm3']);
     await stop(a, b);
   });
@@ -98,7 +100,7 @@ describe('migrations beyond the concurrency limit', () => {
   it('stay queued in order across an agent restart, and start when the link is up again', async () => {
     const { log, storage, a, b } = await twoNodes({ a: 1, b: 4 });
     connect(a, b).drop('prepareRequest');
-    for (const move of moveAll(a)) move.catch(() => {});
+    for (const migration of migrateAll(a)) migration.catch(() => {});
     await until(() => waiting(a).length === 4, 'four wait');
     await stop(a);
     const again = await startTestNode('a', log, storage, a.hypervisor, 1);
@@ -118,18 +120,18 @@ describe("migrations that together exceed a link's limit on disks", () => {
     const start = (id: string) => startTestNode(id, log, newStorage(), undefined, 8);
     const [a, b] = [await start('a'), await start('b')];
     for (const [at, count] of diskCounts.entries()) await launch(a, log, `vm${at}`, count);
-    const move = (at: number): Promise<MigrationReceipt> =>
+    const migration = (at: number): Promise<MigrationReceipt> =>
       migrate(a, { to: 'b', verify: 'off' }, `m${at}`, { guestName: `vm${at}`, mayWait: true });
-    return { a, b, move };
+    return { a, b, move: migration };
   }
 
   it('are queued, and are not overtaken by migrations with fewer disks', async (t) => {
-    const { a, b, move } = await crowd([16, 16, 16, 16, 0]);
+    const { a, b, move: migration } = await crowd([16, 16, 16, 16, 0]);
     t.after(() => stop(a, b));
     connect(a, b).drop('prepareRequest');
-    for (const at of [0, 1, 2, 3]) move(at).catch(() => {});
+    for (const at of [0, 1, 2, 3]) migration(at).catch(() => {});
     await until(() => waiting(a).includes('vm3'), 'the fourth waits');
-    move(4).catch(() => {});
+    migration(4).catch(() => {});
     await until(() => waiting(a).includes('vm4'), 'the small one waits');
     assert.deepEqual(waiting(a), ['vm3', 'vm4']);
     assert.match(a.view.migrations.get('m4')?.reason ?? '', /link to "b" carries as many disks/);
@@ -138,10 +140,10 @@ describe("migrations that together exceed a link's limit on disks", () => {
   });
 
   it('all complete', async (t) => {
-    const { a, b, move } = await crowd([16, 16, 16, 16, 16, 16, 16]);
+    const { a, b, move: migration } = await crowd([16, 16, 16, 16, 16, 16, 16]);
     t.after(() => stop(a, b));
     connect(a, b);
-    await Promise.all([0, 1, 2, 3, 4, 5, 6].map(move));
+    await Promise.all([0, 1, 2, 3, 4, 5, 6].map(migration));
     assert.equal(b.view.guests.size, 7);
   });
 
@@ -149,10 +151,13 @@ describe("migrations that together exceed a link's limit on disks", () => {
     const { a, b } = await crowd([16, 16, 16, 16]);
     t.after(() => stop(a, b));
     connect(a, b).drop('fenced');
-    const moves = [0, 1, 2, 3].map((at) =>
+    const migrations = [0, 1, 2, 3].map((at) =>
       migrate(a, { to: 'b', verify: 'off' }, `m${at}`, { guestName: `vm${at}` }),
     );
-    await assert.rejects(Promise.race(moves), { code: 'ERR_DWCP_LIMIT', message: /many disks/ });
+    await assert.rejects(Promise.race(migrations), {
+      code: 'ERR_DWCP_LIMIT',
+      message: /many disks/,
+    });
   });
 });
 
@@ -163,7 +168,7 @@ it('a migration held for cutover neither takes a concurrency slot nor limits the
   const held = migrate(a, options, 'held', { guestName: 'vm1', mayWait: true });
   await until(() => a.view.isHolding('held') && b.view.isHolding('held'), 'both hosts hold it');
   assert.equal(a.view.bandwidth.get('b'), 1_000);
-  await Promise.all(moveAll(a, ['vm2']));
+  await Promise.all(migrateAll(a, ['vm2']));
   assert.equal(a.view.migrations.get('move-vm2')?.maxBandwidth, 0);
   assert.deepEqual([...b.view.guests.keys()], ['vm2']);
   const other = migrate(a, { to: 'b', hold: true }, 'other', { guestName: 'vm3', mayWait: true });
@@ -184,6 +189,6 @@ it('a link at its limit of migrations held for cutover still carries an ordinary
   for (const name of names) hold(name).catch(() => {});
   await until(() => names.every((name) => a.view.isHolding(name)), 'all are held');
   await assert.rejects(hold('one-more'), { message: /as many held migrations as it can carry/ });
-  await Promise.all(moveAll(a, ['vm1']));
+  await Promise.all(migrateAll(a, ['vm1']));
   await stop(a, b);
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { votersOf } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
-import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
+import { OffRecords } from '../../../src/actors/node/custody/off-records.ts';
 import type { NodeMessage } from '../../../src/actors/node/messages.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import { Adoption } from '../../../src/actors/vms/adoption.ts';
@@ -27,7 +27,7 @@ class Host {
   readonly adopted: Adopt[] = [];
   readonly view = new NodeView();
   opened = 0;
-  noted: Outcome<void> = succeeded(undefined);
+  recordOutcome: Outcome<void> = succeeded(undefined);
   readonly adoption: Adoption;
 
   constructor() {
@@ -36,15 +36,15 @@ class Host {
       incarnation: 1,
       tell: (message: Adopt) => {
         this.adopted.push(message);
-        const { noted } = this;
-        message.done(noted.ok ? succeeded(message.guest.reference.name) : noted);
+        const { recordOutcome } = this;
+        message.done(recordOutcome.ok ? succeeded(message.guest.reference.name) : recordOutcome);
         return 'accepted';
       },
     } as unknown as ActorRef<NodeMessage>;
     const ownership = this.log.portOf('a');
     const { view } = this;
-    const offNotes = new OffNotes({ host: 'a', storage: newStorage(), ownership }, new Map());
-    this.adoption = new Adoption({ host: 'a', ownership, node, view, offNotes });
+    const offRecords = new OffRecords({ host: 'a', storage: newStorage(), ownership }, new Map());
+    this.adoption = new Adoption({ host: 'a', ownership, node, view, offRecords });
   }
 
   adopt(
@@ -97,9 +97,9 @@ describe('adopting a VM', () => {
     const host = new Host();
     host.log.apply({ type: 'register', vm: 'vm1', host: 'b' });
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_NOT_OWNER');
-    const terms = { vm: 'vm1', epoch: 1, migrationId: 'm1' };
-    host.log.apply({ type: 'prepare', ...terms, from: 'b', to: 'a' });
-    host.log.apply({ type: 'commit', ...terms, host: 'a' });
+    const parameters = { vm: 'vm1', epoch: 1, migrationId: 'm1' };
+    host.log.apply({ type: 'prepare', ...parameters, from: 'b', to: 'a' });
+    host.log.apply({ type: 'commit', ...parameters, host: 'a' });
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_GUEST_STATE');
     assert.equal(host.opened, 0);
   });
@@ -121,17 +121,17 @@ describe('adopting a VM', () => {
     assert.equal(codeOf(await host.adopt('vm1', broken)), 'ERR_DWCP_GUEST_FAILED');
     await turns();
     assert.equal(host.log.get('vm1'), null);
-    host.noted = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
+    host.recordOutcome = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
     assert.equal(codeOf(await host.adopt('vm1')), 'ERR_DWCP_STORAGE');
     await turns();
     assert.equal(host.log.get('vm1'), null);
-    host.noted = succeeded(undefined);
+    host.recordOutcome = succeeded(undefined);
     assert.equal(codeOf(await host.adopt('vm1')), 'ok');
   });
 
   it('kills a process that it started if the record cannot be stored, but not a process that was already running', async () => {
     const host = new Host();
-    host.noted = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
+    host.recordOutcome = failed(new DwcpError('ERR_DWCP_STORAGE', 'full'));
     assert.equal(codeOf(await host.adopt('started')), 'ERR_DWCP_STORAGE');
     assert.equal(codeOf(await host.adopt('adopted', null, true)), 'ERR_DWCP_STORAGE');
     const states = [...host.hypervisor.copies.values()].map(({ state }) => state);
@@ -141,7 +141,7 @@ describe('adopting a VM', () => {
   it('keeps the name registered if the started process can be neither recorded nor killed', async () => {
     const host = new Host();
     const error = new DwcpError('ERR_DWCP_STORAGE', 'full');
-    host.noted = failed(error);
+    host.recordOutcome = failed(error);
     const guest = host.hypervisor.launch('vm1', 4096);
     const open = (done: Completion<Guest>): void =>
       done(succeeded({ ...guest, kill: (killed) => killed(failed(error)) }));

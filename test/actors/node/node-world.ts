@@ -4,7 +4,7 @@ import { dwcp } from '#wire';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
-import { OffNotes } from '../../../src/actors/node/custody/off-notes.ts';
+import { OffRecords } from '../../../src/actors/node/custody/off-records.ts';
 import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
 import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
@@ -15,7 +15,7 @@ import type { BulkLink } from '../../../src/ports/transport.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { systemRandom } from '../../../src/system/random.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { MemoryStorage } from '../../storage/memory-storage.ts';
 import { InstantOwnership } from './instant-ownership.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
@@ -49,7 +49,7 @@ export async function startTestNode(
 ): Promise<TestNode> {
   const view = new NodeView();
   const hypervisors = new Map([['memory', hypervisor]] as const);
-  const recovery = await promised<Recovery>((done) => recover(storage, hypervisors, done));
+  const recovery = await toPromise<Recovery>((done) => recover(storage, hypervisors, done));
   const host = createNactHost({
     clock: systemClock(),
     onFatal: (error) => {
@@ -60,7 +60,7 @@ export async function startTestNode(
     },
   });
   const ownership = log.portOf(id);
-  const offNotes = new OffNotes({ host: id, storage, ownership }, recovery.off);
+  const offRecords = new OffRecords({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -72,7 +72,7 @@ export async function startTestNode(
       view,
       resumeGraceMs: 300_000,
       ownership,
-      offNotes,
+      offRecords,
       log: () => {},
       wallMs: () => 0,
     }),
@@ -118,14 +118,14 @@ export function connect(
 }
 
 export function ask<T>(node: TestNode, message: (done: Completion<T>) => NodeMessage): Promise<T> {
-  return promised((done) => node.actor.tell(message(done)));
+  return toPromise((done) => node.actor.tell(message(done)));
 }
 
 export function migrate(
   node: TestNode,
   options: MigrateOptions,
   id: string = 'm1',
-  wish: { readonly guestName?: string; readonly mayWait?: boolean } = {},
+  requested: { readonly guestName?: string; readonly mayWait?: boolean } = {},
 ): Promise<MigrationReceipt> {
   return ask<MigrationReceipt>(node, (done) => ({
     type: 'migrate',
@@ -134,7 +134,7 @@ export function migrate(
     transferId: 1,
     options,
     done,
-    ...wish,
+    ...requested,
   }));
 }
 

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { until } from '../../util/until.ts';
 import {
   ask,
@@ -62,13 +62,13 @@ describe('two nodes', () => {
       ];
       connect(a, b);
       await launch(a, log);
-      const moved = migrate(a, { to: 'b', verify });
+      const migration = migrate(a, { to: 'b', verify });
       if (verify === 'after') {
-        const receipt = await moved;
+        const receipt = await migration;
         assert.equal(receipt.verified, false);
         assert.equal(receipt.differentPages, 1);
       } else {
-        await assert.rejects(moved, { code: 'ERR_DWCP_VERIFY_FAILED', message: /9000/ });
+        await assert.rejects(migration, { code: 'ERR_DWCP_VERIFY_FAILED', message: /9000/ });
         assert.deepEqual(states(a), ['running'], 'strict finds it before the guest moved');
       }
       await stop(a, b);
@@ -109,8 +109,11 @@ describe('two nodes', () => {
     const { log, a, b } = await pairWithGuest();
     log.hasQuorum = false;
     for (let at = 0; at < 256; at += 1) {
-      const move = { vm: 'vm', epoch: 1, migrationId: `old${at}`, host: 'a' } as const;
-      a.actor.tell({ type: 'insist', command: { type: 'abort', ...move, reason: 'given up' } });
+      const migration = { vm: 'vm', epoch: 1, migrationId: `old${at}`, host: 'a' } as const;
+      a.actor.tell({
+        type: 'insist',
+        command: { type: 'abort', ...migration, reason: 'given up' },
+      });
     }
     await assert.rejects(migrate(a, { to: 'b' }), {
       code: 'ERR_DWCP_NO_QUORUM',
@@ -219,10 +222,10 @@ describe('two nodes', () => {
       reference: copy.reference,
       postcopy: false,
     };
-    await promised<void>((done) => {
+    await toPromise<void>((done) => {
       storage.put('arrival/m1', encodeRecordValue({ kind: 'arrival', value }), done);
     });
-    await promised<void>((done) => storage.remove('guest/vm', done));
+    await toPromise<void>((done) => storage.remove('guest/vm', done));
     const again = new SimulatedHypervisor({ defer: setImmediate }, b.hypervisor.copies);
     const restarted = await startTestNode('b', log, storage, again);
     await until(() => states(restarted)[0] === 'running', 'the record makes b resume its guest');

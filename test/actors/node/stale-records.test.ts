@@ -4,7 +4,7 @@ import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { succeeded } from '../../../src/util/errors.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 
 const reference = { kind: 'qemu', name: 'web', pid: 7, startTicks: 1, socketPath: '/qmp' } as const;
 
@@ -20,11 +20,11 @@ test('a restarted agent deletes the switchover record of a VM process that has m
     list: (prefix, done) => done(succeeded(records.filter(({ key }) => key.startsWith(prefix)))),
     remove: (key, done) => done(succeeded(void removed.push(key))),
   };
-  const { fences } = await promised<Recovery>((done) =>
+  const { frozenMigrations } = await toPromise<Recovery>((done) =>
     recover(storage as Storage, new Map(), done),
   );
   assert.deepEqual(
-    fences.map(({ record }) => record.migrationId),
+    frozenMigrations.map(({ record }) => record.migrationId),
     ['new'],
   );
   assert.deepEqual(removed, ['fence/old']);

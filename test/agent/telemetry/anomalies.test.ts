@@ -33,7 +33,7 @@ test('a long downtime and a slowed link are counted as anomalies, and an idle li
   let nowMs = 0;
   t.mock.method(performance, 'now', () => nowMs);
   countAnomalies(registry, node);
-  const move = (bytesPerSec: number, stoppedMs: number): void => {
+  const migrate = (bytesPerSec: number, stoppedMs: number): void => {
     nowMs += 60_000;
     for (let second = 0; second <= 5; second += 1) {
       nowMs += 1000;
@@ -48,8 +48,8 @@ test('a long downtime and a slowed link are counted as anomalies, and an idle li
       status: { ...STATUS, receipt: { ...RECEIPT, stoppedMs } },
     });
   };
-  for (let count = 0; count < 20; count += 1) move(1e8, 30);
-  move(1e7, 300);
+  for (let count = 0; count < 20; count += 1) migrate(1e8, 30);
+  migrate(1e7, 300);
   const counted = (await registry.metrics()).match(/signal=.* [1-9]\d*$/gm);
   assert.deepEqual(counted, [
     'signal="link_bytes_per_second",direction="worse"} 1',

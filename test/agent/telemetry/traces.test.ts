@@ -6,11 +6,13 @@ import type { MigrationStatus } from '../../../src/api.ts';
 import { FakeNode } from '../fake-node.ts';
 import { STATUS } from '../samples.ts';
 
-const MOVE = { ...STATUS, migrationId: '7f3a00000001', isWaiting: false };
+const MIGRATION = { ...STATUS, migrationId: '7f3a00000001', isWaiting: false };
 
 function spansOf(side: MigrationStatus['side'], changes: readonly Partial<MigrationStatus>[]) {
   const spans = new MigrationSpans();
-  return changes.flatMap((change, nowMs) => spans.see({ ...MOVE, side, ...change }, nowMs));
+  return changes.flatMap((change, nowMs) =>
+    spans.recordStatus({ ...MIGRATION, side, ...change }, nowMs),
+  );
 }
 
 test('the source and the destination of a migration share one trace, with a span for each pre-copy round', () => {
@@ -37,7 +39,7 @@ test('spans are buffered up to a limit while the collector is unavailable, and d
   for (let id = 1; id <= 2100; id += 1) {
     node.events$.next({
       type: 'migration',
-      status: { ...MOVE, migrationId: `${id}`, phase: 'failed' },
+      status: { ...MIGRATION, migrationId: `${id}`, phase: 'failed' },
     });
   }
   await traces.flush();

@@ -84,7 +84,7 @@ after(async () => {
   await server?.close();
 });
 
-async function look(view: string, wanted: string): Promise<string> {
+async function openView(view: string, wanted: string): Promise<string> {
   await browser.go(`${address}/${view}`);
   const text = await browser.textWith(wanted);
   writeFileSync(join(SCREENSHOTS, `${view.replace(/\?.*/, '')}.png`), await browser.screenshot());
@@ -122,16 +122,16 @@ test('a new migration appears in the web UI without a reload', { skip }, async (
 });
 
 test("every view has its own URL and shows the agent's data", { skip }, async () => {
-  await look('moves', 'web-1');
-  assert.match(await look('vms', 'vm9'), /migrating to b/);
-  const hosts = await look('hosts', 'no bulk stream');
+  await openView('moves', 'web-1');
+  assert.match(await openView('vms', 'vm9'), /migrating to b/);
+  const hosts = await openView('hosts', 'no bulk stream');
   assert.match(hosts, /^d\tdead, record stale\t.*20.0 GiB of 64.0 GiB.*rack=r7\na\talive/m);
   assert.match(hosts, /^c\tconnected/m);
-  assert.match(await look('group', 'the certificate ends'), /a, b, c.*Convicted\tc: /s);
-  assert.match(await look('plans', 'Plan to evacuate d'), /failed: full.*vm3 stays/s);
-  await look('flags', 'encoding-v3: on here');
-  await look('why?vm=vm1', 'Verdict');
-  await look('history', 'Concurrent migrations');
+  assert.match(await openView('group', 'the certificate ends'), /a, b, c.*Convicted\tc: /s);
+  assert.match(await openView('plans', 'Plan to evacuate d'), /failed: full.*vm3 stays/s);
+  await openView('flags', 'encoding-v3: on here');
+  await openView('why?vm=vm1', 'Verdict');
+  await openView('history', 'Concurrent migrations');
   const curves = 'document.querySelectorAll("canvas").length';
   assert.equal(await browser.evaluate(curves), 2);
 });
@@ -166,7 +166,7 @@ test('a filter in the URL limits the rows shown', { skip }, async () => {
 test("a button sends its action to the agent, and the web UI shows the agent's error", {
   skip,
 }, async () => {
-  await look('moves', 'newcomer');
+  await openView('moves', 'newcomer');
   await browser.evaluate('window.confirm = () => true; document.querySelector("button").click()');
   await browser.textWith('ERR_DWCP_MIGRATION_UNKNOWN: no migration m4');
 });

@@ -5,7 +5,7 @@ export class EventReader {
   lastId: string | undefined;
   #rest = '';
 
-  hear(text: string): void {
+  receive(text: string): void {
     const events = `${this.#rest}${text}`.split('\n\n');
     this.#rest = events.pop() ?? '';
     for (const event of events) this.#apply(event);

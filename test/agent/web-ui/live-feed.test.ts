@@ -12,11 +12,11 @@ import { EventReader } from './event-reader.ts';
  * that does not read.
  */
 class FakeReader extends EventEmitter {
-  readonly heard: string[] = [];
+  readonly received: string[] = [];
   isFull = false;
 
   write(event: Buffer): boolean {
-    this.heard.push(`${event}`);
+    this.received.push(`${event}`);
     return !this.isFull;
   }
   writeHead(): void {}
@@ -34,14 +34,17 @@ test('a client that stops reading gets no further events, and gets a new snapsho
     assert.equal(feed.connect(reader as unknown as ServerResponse, undefined), true);
   }
   for (value = 1; value < 100; value += 1) mock.timers.tick(250);
-  assert.equal(slow.heard.length, 1);
-  assert.equal(quick.heard.length, 100);
+  assert.equal(slow.received.length, 1);
+  assert.equal(quick.received.length, 100);
   slow.isFull = false;
   slow.emit('drain');
-  assert.match(slow.heard.at(-1) ?? '', /event: snapshot\ndata: \{"vms\/a":\{"value":99\}\}\n\n$/);
+  assert.match(
+    slow.received.at(-1) ?? '',
+    /event: snapshot\ndata: \{"vms\/a":\{"value":99\}\}\n\n$/,
+  );
   for (const reader of [quick, slow]) reader.emit('close');
   mock.timers.tick(10_000);
-  assert.equal(quick.heard.length, 100, 'nobody is told, nothing is read');
+  assert.equal(quick.received.length, 100, 'nobody is told, nothing is read');
 });
 
 function connect(feed: LiveFeed, lastId?: string): FakeReader {
@@ -68,15 +71,15 @@ test('a client whose event stream is cut at 100 random offsets misses no change 
   let connection = connect(feed);
   for (let cut = 1; cut <= 100; cut += 1) {
     change(random.below(10));
-    const text = connection.heard.join('');
-    reader.hear(text.slice(0, random.below(text.length + 1)));
+    const text = connection.received.join('');
+    reader.receive(text.slice(0, random.below(text.length + 1)));
     reader.cut();
     connection.emit('close');
     // Sometimes make more changes while the reader is disconnected than the feed keeps patches for.
     change(cut % 50 === 0 ? 3000 : random.below(10));
     connection = connect(feed, reader.lastId);
-    reader.hear(connection.heard.splice(0).join(''));
-    unbroken.reader.hear(unbroken.connection.heard.splice(0).join(''));
+    reader.receive(connection.received.splice(0).join(''));
+    unbroken.reader.receive(unbroken.connection.received.splice(0).join(''));
     assert.deepEqual(reader.documents, documents, `after cut ${cut}`);
     assert.deepEqual(unbroken.reader.documents, documents);
   }
@@ -85,11 +88,11 @@ test('a client whose event stream is cut at 100 random offsets misses no change 
 
 test('a client that reconnects after about a megabyte of patches gets a snapshot instead', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
-  let looks = 0;
-  const feed = new LiveFeed(() => new Map([['vms/a', { text: `${looks++}`.padEnd(100_000) }]]));
+  let polls = 0;
+  const feed = new LiveFeed(() => new Map([['vms/a', { text: `${polls++}`.padEnd(100_000) }]]));
   const reader = new EventReader();
-  reader.hear(connect(feed).heard.join(''));
-  while (looks < 10) context.mock.timers.tick(250);
-  reader.hear(connect(feed, reader.lastId).heard.join(''));
+  reader.receive(connect(feed).received.join(''));
+  while (polls < 10) context.mock.timers.tick(250);
+  reader.receive(connect(feed, reader.lastId).received.join(''));
   assert.deepEqual(reader.types, ['snapshot', 'snapshot']);
 });

@@ -71,7 +71,7 @@ function listen(lastId?: string) {
   const asked = get({ ...LISTEN, port: server.port, path: '/events', headers }, (response) => {
     status = response.statusCode ?? 0;
     response.on('error', () => {});
-    response.on('data', (text) => reader.hear(`${text}`));
+    response.on('data', (text) => reader.receive(`${text}`));
   });
   asked.on('error', () => {});
   const isRefused = () => status === 503;
@@ -79,7 +79,7 @@ function listen(lastId?: string) {
   return { documents, types, isRefused, lastId: () => reader.lastId, close: () => asked.destroy() };
 }
 
-function moving(remainingBytes: number): void {
+function reportMigration(remainingBytes: number): void {
   node.migrationList = [{ ...STATUS, remainingBytes }];
 }
 
@@ -93,8 +93,11 @@ test('a request with a foreign Host header gets 400 and no data, on every route'
 });
 
 test('a view is served as JSON for a .json path or a JSON Accept header, and otherwise as HTML', async () => {
-  const [move] = JSON.parse((await ask('/moves.json')).body) as { vm: string; phase: string }[];
-  assert.deepEqual([move?.vm, move?.phase], ['vm1', 'precopy']);
+  const [migration] = JSON.parse((await ask('/moves.json')).body) as {
+    vm: string;
+    phase: string;
+  }[];
+  assert.deepEqual([migration?.vm, migration?.phase], ['vm1', 'precopy']);
   const byHeader = await ask('/vms', { accept: 'application/json' });
   assert.equal((JSON.parse(byHeader.body) as { owner: string }[])[0]?.owner, 'a');
   const html = await ask('/vms', { accept: 'text/html' });
@@ -158,10 +161,10 @@ test('POST, PUT, DELETE and PATCH on a view return 405', async () => {
 });
 
 test('an event stream client receives a snapshot and then patches', async () => {
-  moving(4096);
+  reportMigration(4096);
   const reader = listen();
   await until(() => reader.documents.has('moves/m1-source'));
-  moving(2048);
+  reportMigration(2048);
   const left = () =>
     (reader.documents.get('moves/m1-source') as { remainingBytes: number } | undefined)
       ?.remainingBytes;
@@ -176,7 +179,7 @@ test('a client that sends Last-Event-ID receives only the changes since that eve
   const first = listen();
   await until(() => first.types.length > 0);
   first.close();
-  moving(1);
+  reportMigration(1);
   const second = listen(first.lastId());
   await until(() => second.types.length > 0);
   assert.deepEqual([...second.documents.keys()], ['moves/m1-source']);
@@ -209,17 +212,17 @@ test('the compressed files of the web UI total less than 60 KB', () => {
 });
 
 test('an action requires the same origin, a session, a valid body and an entry in page.actions', async () => {
-  const act = (wish: object, headers = {}) =>
-    ask('/actions', headers, 'POST', JSON.stringify(wish));
-  const move = { type: 'move', vm: 'données', to: 'b' };
+  const act = (action: object, headers = {}) =>
+    ask('/actions', headers, 'POST', JSON.stringify(action));
+  const migration = { type: 'move', vm: 'données', to: 'b' };
   node.calls.length = 0;
-  assert.equal((await act(move, { 'sec-fetch-site': 'same-site' })).status, 403);
-  assert.equal((await act(move, { cookie: '' })).status, 401);
+  assert.equal((await act(migration, { 'sec-fetch-site': 'same-site' })).status, 403);
+  assert.equal((await act(migration, { cookie: '' })).status, 401);
   assert.equal((await ask('/actions')).status, 405);
-  assert.equal((await act({ ...move, vm: 'x'.repeat(100_000) })).status, 400);
+  assert.equal((await act({ ...migration, vm: 'x'.repeat(100_000) })).status, 400);
   assert.equal((await act({ type: 'runPlan', id: 'p' })).status, 403);
   assert.equal(node.calls.length, 0);
-  const { status, body } = await act(move);
+  const { status, body } = await act(migration);
   assert.deepEqual(
     [status, body, node.calls],
     [202, '{"id":"m1"}\n', [['migrate', 'données', { to: 'b' }]]],

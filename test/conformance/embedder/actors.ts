@@ -33,7 +33,7 @@ function withProbe(
   return { name, actors: () => [probe], run: (cluster) => run(cluster.node('host-0'), cluster) };
 }
 
-function untilNoted(node: DwcpNode, host: string, notes: readonly string[]): Promise<void> {
+function untilNotesEqual(node: DwcpNode, host: string, notes: readonly string[]): Promise<void> {
   return untilEqual(() => notesOf(node, host), notes, `the notes of ${host}`);
 }
 
@@ -68,10 +68,10 @@ export const actorCases: readonly EmbedderCase[] = [
     async (node) => {
       const actor = node.actor(probe, 'host-1');
       actor.tell({ verb: 'forward', text: 'host-2' });
-      await untilNoted(node, 'host-2', ['from host-1']);
+      await untilNotesEqual(node, 'host-2', ['from host-1']);
 
       assert.deepEqual((await actor.ask({ verb: 'later' })).notes, ['first']);
-      await untilNoted(node, 'host-1', ['sent', 'timer']);
+      await untilNotesEqual(node, 'host-1', ['sent', 'timer']);
 
       // All four are in the mailbox before any timer can fire.
       const own = node.actor(probe);
@@ -79,7 +79,7 @@ export const actorCases: readonly EmbedderCase[] = [
       own.tell({ verb: 'forget', text: 'cancelled' });
       own.tell({ verb: 'remind', text: 'replaced', number: 60_000 });
       own.tell({ verb: 'remind', text: 'replaced', number: 40 });
-      await untilNoted(node, 'host-0', ['replaced after 40']);
+      await untilNotesEqual(node, 'host-0', ['replaced after 40']);
     },
   ),
 
@@ -158,7 +158,7 @@ export const actorCases: readonly EmbedderCase[] = [
     async (node, cluster) => {
       const actor = node.actor(probe, 'host-1');
       const lost = assert.rejects(actor.ask({ verb: 'hold' }), UNREACHABLE);
-      await untilNoted(node, 'host-1', ['held 1']);
+      await untilNotesEqual(node, 'host-1', ['held 1']);
       cluster.isolate('host-1');
       await lost;
       actor.tell({ verb: 'note', text: 'waited' });
@@ -172,7 +172,7 @@ export const actorCases: readonly EmbedderCase[] = [
     'a reply to an ask sent before a restart is not delivered to a new ask',
     async (node, cluster) => {
       const old = assert.rejects(node.actor(probe, 'host-1').ask({ verb: 'hold' }));
-      await untilNoted(cluster.node('host-1'), 'host-1', ['held 1']);
+      await untilNotesEqual(cluster.node('host-1'), 'host-1', ['held 1']);
       await cluster.stop('host-0');
       await old;
       await cluster.start('host-0');
@@ -189,7 +189,7 @@ export const actorCases: readonly EmbedderCase[] = [
     'a restarted host has new actor instances, and receives no message twice',
     async (node, cluster) => {
       node.actor(probe, 'host-1').tell({ verb: 'note', text: 'before' });
-      await untilNoted(node, 'host-1', ['before']);
+      await untilNotesEqual(node, 'host-1', ['before']);
       await cluster.stop('host-1');
       await untilUnlinked(node, 'host-1');
       node.actor(probe, 'host-1').tell({ verb: 'note', text: 'meanwhile' });
@@ -203,7 +203,7 @@ export const actorCases: readonly EmbedderCase[] = [
     async (node) => {
       node.actor(probe).tell({ verb: 'spin' });
       node.actor(probe).tell({ verb: 'remind', text: 'timer', number: 5 });
-      await untilNoted(node, 'host-0', ['timer after 5']);
+      await untilNotesEqual(node, 'host-0', ['timer after 5']);
       assert.deepEqual(await notesOf(node, 'host-1'), []);
     },
   ),
@@ -239,7 +239,7 @@ export const actorCrashCases: readonly EmbedderCase[] = [
       );
       await Promise.all(asks.map((ask) => assert.rejects(ask, CRASHED)));
       actor.tell({ verb: 'remind', text: 'new', number: 20 });
-      await untilNoted(node, 'host-0', ['new after 20']);
+      await untilNotesEqual(node, 'host-0', ['new after 20']);
     },
   ),
 

@@ -35,7 +35,7 @@ const counter = defineActor<number, Order, Report>({
 
 /** How often `server` has started on each node. */
 const starts = new WeakMap<DwcpNode, number>();
-const heard = new WeakMap<DwcpNode, string[]>();
+const received = new WeakMap<DwcpNode, string[]>();
 
 const server = defineActor<null, Order, Report>({
   ...probe,
@@ -45,7 +45,7 @@ const server = defineActor<null, Order, Report>({
     starts.set(node, start);
     const handler = async ({ stream }: IncomingStream) => {
       const [name] = await Promise.all([text(stream), totals(node).get('any')]);
-      heard.get(node)?.push(`${name} ${start}`);
+      received.get(node)?.push(`${name} ${start}`);
     };
     node.streams.accept('careless', handler);
     if (start === 1) node.streams.accept('once', handler);
@@ -93,7 +93,7 @@ export const awaitingCases: readonly EmbedderCase[] = [
       const actor = node.actor(server);
       const open = (name: string) => sender.streams.open('host-1', name);
       await actor.ask({ verb: 'echo' });
-      heard.set(node, []);
+      received.set(node, []);
       const faults = faultsOf(node);
       const cancelled = { code: 'ERR_DWCP_CANCELLED', isRetryable: true };
       const interrupted = assert.rejects(finished(await open('tidy')), cancelled);
@@ -101,7 +101,7 @@ export const awaitingCases: readonly EmbedderCase[] = [
       await interrupted;
       await actor.ask({ verb: 'echo' });
       for (const name of ['careless', 'once', 'late']) await finished((await open(name)).end(name));
-      assert.deepEqual(heard.get(node), ['careless 2', 'once 1', 'late 2']);
+      assert.deepEqual(received.get(node), ['careless 2', 'once 1', 'late 2']);
       await assert.rejects(open('ended'), { code: 'ERR_DWCP_NO_HANDLER' });
       assert.equal(faults.length, 1);
 

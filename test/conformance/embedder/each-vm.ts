@@ -20,7 +20,7 @@ export class Follower {
   decide: (vm: string) => unknown = () => {};
 
   constructor(node: DwcpNode, prepareTimeoutMs?: number) {
-    const noteAbort = (what: string, signal: AbortSignal): void =>
+    const recordAbort = (what: string, signal: AbortSignal): void =>
       signal.addEventListener('abort', () =>
         this.notes.push(`${what}: ${signal.reason.code.slice(9)}`),
       );
@@ -28,12 +28,12 @@ export class Follower {
       prepareTimeoutMs,
       prepare: ({ vm, from, signal }) => {
         this.notes.push(`prepare ${vm} from ${from}`);
-        noteAbort(`undo ${vm}`, signal);
+        recordAbort(`undo ${vm}`, signal);
         return this.decide(vm);
       },
       run: async ({ vm, signal }) => {
         this.notes.push(`run ${vm}`);
-        noteAbort(`end ${vm}`, signal);
+        recordAbort(`end ${vm}`, signal);
         await once(signal, 'abort');
         signal.throwIfAborted();
       },

@@ -16,7 +16,10 @@ function notes(node: DwcpNode): Documents<string> {
 }
 
 /** `terms` grows with each term that the node wins. */
-function stand(node: DwcpNode, options: ElectOptions): { terms: Term[]; ended: Promise<void> } {
+function runForElection(
+  node: DwcpNode,
+  options: ElectOptions,
+): { terms: Term[]; ended: Promise<void> } {
   const terms: Term[] = [];
   return { terms, ended: node.elect('job', options, (term) => void terms.push(term)) };
 }
@@ -31,10 +34,10 @@ export const electionCases: readonly EmbedderCase[] = [
         (await c.actor(probe, { holderOf: 'job' }).ask({ verb: 'echo' }, PATIENT)).host;
       const early = holder();
       const leaving = new AbortController();
-      const first = stand(a, { ...LONG, signal: leaving.signal });
+      const first = runForElection(a, { ...LONG, signal: leaving.signal });
       const one = await until(() => first.terms[0]);
       // A stop gives up on the release if the machine stalls, and then this lease must expire.
-      const second = stand(b, { ttlMs: 30_000 });
+      const second = runForElection(b, { ttlMs: 30_000 });
       assert.equal(await early, a.id);
       const guard = { ...PATIENT, ifHeld: { ...one.lease } };
       const revision = await notes(c).put('x', 'one', { ...guard, ifRevision: 0 });
@@ -53,7 +56,7 @@ export const electionCases: readonly EmbedderCase[] = [
       await assert.rejects(notes(c).delete('x', { ...guard, ifRevision: revision }), LOST);
       assert.equal((await notes(a).get('x', PATIENT))?.value, 'one');
 
-      const third = stand(c, LONG);
+      const third = runForElection(c, LONG);
       await cluster.stop('host-1');
       await second.ended;
       assert.equal(two.signal.reason.code, 'ERR_DWCP_CLOSED');
@@ -65,7 +68,7 @@ export const electionCases: readonly EmbedderCase[] = [
     name: 'a partitioned lease holder steps down before the next term starts, and its late write is refused',
     async run(cluster) {
       const [a, b] = [cluster.node('host-0'), cluster.node('host-1')];
-      const first = stand(a, { ttlMs: 2000 });
+      const first = runForElection(a, { ttlMs: 2000 });
       await until(() => first.terms.at(-1)?.signal.aborted === false);
       const { lease } = first.terms.at(-1) ?? assert.fail();
       cluster.isolate('host-0');
@@ -123,7 +126,7 @@ export const candidacyCases: readonly EmbedderCase[] = [
       assert.equal(finishers.length, 1);
       finishers[0]?.();
       await until(() => finishers.length === 2);
-      const next = stand(cluster.node('host-1'), LONG);
+      const next = runForElection(cluster.node('host-1'), LONG);
       await cluster.stop('host-0');
       await ended;
       await until(() => next.terms[0]);

@@ -80,19 +80,19 @@ const transferCases: readonly EmbedderCase[] = [
     name: 'a small write is delivered without further writes, also after an idle period, and strings are encoded',
     run: async (cluster) => {
       const { writer, reader } = await openPair(cluster);
-      let heard = '';
+      let received = '';
       reader.setEncoding('utf8').on('data', (piece) => {
-        heard += piece;
+        received += piece;
       });
       writer.write('é');
-      await until(() => heard === 'é');
+      await until(() => received === 'é');
       await sleep(2_500);
       writer.write('');
       writer.write(new Uint8Array([33]));
-      await until(() => heard === 'é!');
+      await until(() => received === 'é!');
       for (let count = 0; count < 5_000; count += 1) writer.write('2e', 'hex');
       await finished(writer.end());
-      assert.equal(heard, `é!${'.'.repeat(5_000)}`);
+      assert.equal(received, `é!${'.'.repeat(5_000)}`);
     },
   },
   {
@@ -295,16 +295,16 @@ const faultCases: readonly EmbedderCase[] = [
       writer.write('half', () => writer.destroy(new Error('the disk failed')));
       await assert.rejects(text(reader), { ...cancelled, message: /the disk failed/ });
 
-      let unheard: Readable | undefined;
+      let unread: Readable | undefined;
       cluster.node('host-1').streams.accept('plain', ({ stream }) => {
-        unheard = stream.resume();
+        unread = stream.resume();
       });
       const abort = new AbortController();
       const aborted = await cluster.node('host-0').streams.open('host-1', 'plain', abort);
       abort.abort();
-      await until(() => unheard?.closed);
+      await until(() => unread?.closed);
       await assert.rejects(finished(aborted), { ...cancelled, isRetryable: false });
-      assert.equal(unheard?.readableEnded, false);
+      assert.equal(unread?.readableEnded, false);
       assert.deepEqual(faults, []);
     },
   },

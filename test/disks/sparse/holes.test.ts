@@ -21,10 +21,10 @@ import type { Qmp } from '../../../src/hypervisors/vmm/qmp.ts';
 import { DiskImage } from '../../../src/native.ts';
 import type { DigestRun, Digests } from '../../../src/ports/memory.ts';
 import type { SourceImage } from '../../../src/ports/vmm/disk-host.ts';
-import type { CopiedDisk, Holding } from '../../../src/ports/vmm/disk-terms.ts';
-import { forEachDifference, pagesIn } from '../../../src/protocols/migration/digest-runs.ts';
-import { DISK_BYTES_MAX, pagesOf } from '../../../src/protocols/vmm/disks/terms.ts';
-import { promised } from '../../../src/util/promised.ts';
+import type { CopiedDisk, ExistingContent } from '../../../src/ports/vmm/disk-parameters.ts';
+import { forEachDifference, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
+import { DISK_BYTES_MAX, pagesOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { DIGEST_KEY, type Pair, pairUp } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
@@ -37,14 +37,14 @@ const TIB = 2 ** 40;
 const RAW_BYTES = DISK_BYTES_MAX - PAGE;
 /** Where the raw disk, and the base of the qcow2 disk, have 16 pages each. */
 const DATA = [0, 3 * TIB + 5 * PAGE, 9 * TIB];
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-holes-'));
-const base = join(folder, 'base');
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-holes-'));
+const base = join(directory, 'base');
 const DISKS = [
   { format: 'raw', sizeBytes: RAW_BYTES },
   { format: 'qcow2', sizeBytes: DISK_BYTES_MAX },
 ].map((disk) => {
   const { format } = disk;
-  return copiedDisk({ ...disk, name: format, nodeName: format, file: join(folder, format) });
+  return copiedDisk({ ...disk, name: format, nodeName: format, file: join(directory, format) });
 });
 let running: RunningQemu;
 let qmp: Qmp;
@@ -61,16 +61,16 @@ function makeRaw(file: string, offsets: readonly number[], bytes = 16 * PAGE): s
 }
 
 before(async () => {
-  makeRaw(join(folder, 'raw'), DATA);
-  await makeQcow2(join(folder, 'qcow2'), DISK_BYTES_MAX, makeRaw(base, DATA));
+  makeRaw(join(directory, 'raw'), DATA);
+  await makeQcow2(join(directory, 'qcow2'), DISK_BYTES_MAX, makeRaw(base, DATA));
   const args = ['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none', '-S'];
   for (const { format, file } of DISKS) {
     const node = `${format},node-name=${format},discard=unmap,file.driver=file,file.filename=${file}`;
     args.push('-blockdev', node, '-device', `virtio-blk-pci,drive=${format},id=of-${format}`);
   }
-  running = await launchQemu(testQemu(), args, folder);
+  running = await launchQemu(testQemu(), args, directory);
   qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
-  vm = new CopySource(qmp, folder);
+  vm = new CopySource(qmp, directory);
   pair = await pairUp({ streams: 2 });
   pair.source.setCodecPolicy({ kind: 'fixed', codec: 'lz4', level: 1 });
 });
@@ -79,18 +79,18 @@ after(async () => {
   pair.close();
   qmp.close();
   await kill(running.process);
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 /** Fails unless the image takes no more reads and digests than its data explains. */
 async function digestsOf(image: Pick<SourceImage, 'digests'>, disk: CopiedDisk): Promise<Digests> {
   const all: DigestRun[] = [];
   // A run counts its pages in 32 bits, so the very largest disk takes two reads.
-  for (let reads = 0; pagesIn(all) < pagesOf(disk); reads += 1) {
+  for (let reads = 0; totalPageCount(all) < pagesOf(disk); reads += 1) {
     assert.ok(reads < 2, 'holes take no reads of their own');
-    const first = pagesIn(all);
+    const first = totalPageCount(all);
     all.push(
-      ...(await promised<Digests>((done) => image.digests(first, pagesOf(disk) - first, done))),
+      ...(await toPromise<Digests>((done) => image.digests(first, pagesOf(disk) - first, done))),
     );
   }
   assert.ok(all.reduce((sum, { bytes }) => sum + bytes.length, 0) < PAGE, 'a hole is one digest');
@@ -99,14 +99,14 @@ async function digestsOf(image: Pick<SourceImage, 'digests'>, disk: CopiedDisk):
 
 async function read(disk: CopiedDisk, file: string): Promise<Digests> {
   const image = vm.host.openSourceImage({ ...disk, file }, DIGEST_KEY);
-  return digestsOf(image, disk).finally(() => promised((done) => image.close(done)));
+  return digestsOf(image, disk).finally(() => toPromise((done) => image.close(done)));
 }
 
 /** Returns the number of pages sent, and the offsets at which verification finds a difference. */
 async function copy(
   disk: CopiedDisk,
   file: string,
-  holds: Holding,
+  holds: ExistingContent,
   writes: readonly string[] = [],
 ) {
   const copying = await vm.open(pair, { disk, file, holds });
@@ -117,10 +117,10 @@ async function copy(
   } finally {
     await copying.close();
   }
-  const landed = await digestsOf(copying.writer, disk);
+  const receivedDigests = await digestsOf(copying.writer, disk);
   const unequal = (other: Digests): number[] => {
     const offsets: number[] = [];
-    forEachDifference(landed, other, (page) => offsets.push(page * PAGE));
+    forEachDifference(receivedDigests, other, (page) => offsets.push(page * PAGE));
     return offsets;
   };
   assert.deepEqual(unequal(await read(disk, file)), [], 'the image has what its writer reports');
@@ -131,13 +131,13 @@ for (const disk of DISKS) {
   const { format, sizeBytes } = disk;
   /** An image with one page of old data at each offset. A qcow2 image has it in its backing file. */
   const used = async (name: string, offsets: readonly number[]): Promise<string> => {
-    const file = makeRaw(join(folder, `${name}-${format}`), offsets, PAGE);
+    const file = makeRaw(join(directory, `${name}-${format}`), offsets, PAGE);
     return format === 'raw' ? file : makeQcow2(`${file}.qcow2`, sizeBytes, file);
   };
 
   describe(`a ${format} disk of 16 TiB`, () => {
     it('is copied sparsely, including a write to its last page', async () => {
-      const file = makeRaw(join(folder, `new-${format}`), []);
+      const file = makeRaw(join(directory, `new-${format}`), []);
       if (format === 'qcow2') truncateSync(file, 0);
       const last = `write -P 7 ${sizeBytes - PAGE} 4k`;
       const { sent, different } = await copy(disk, file, 'zeros', [last, 'write -z -u 9T 64k']);
@@ -159,7 +159,7 @@ for (const disk of DISKS) {
         await asGuest(qmp, `of-${format}`, command);
       await vm.addHomeBitmap(disk, 2);
       const cleared = Array.from({ length: 16 }, (_, page) => page * PAGE);
-      assert.deepEqual(await copy(disk, join(folder, `new-${format}`), 'departure'), {
+      assert.deepEqual(await copy(disk, join(directory, `new-${format}`), 'departure'), {
         sent: 0,
         different: [...cleared, 12 * TIB],
       });
@@ -169,16 +169,16 @@ for (const disk of DISKS) {
 
 it('a digest read ends after 32 MiB of data, however sparse the data is', async () => {
   const offsets = Array.from({ length: 33 }, (_, at) => at * 2 ** 38);
-  const file = makeRaw(join(folder, 'spread'), offsets, MIB);
+  const file = makeRaw(join(directory, 'spread'), offsets, MIB);
   const disk = copiedDisk({ file, sizeBytes: RAW_BYTES });
   const image = vm.host.openSourceImage(disk, DIGEST_KEY);
-  const first = await promised<Digests>((done) => image.digests(0, pagesOf(disk), done));
-  await promised((done) => image.close(done));
-  assert.equal(pagesIn(first) * PAGE, 31 * 2 ** 38 + MIB);
+  const first = await toPromise<Digests>((done) => image.digests(0, pagesOf(disk), done));
+  await toPromise((done) => image.close(done));
+  assert.equal(totalPageCount(first) * PAGE, 31 * 2 ** 38 + MIB);
 });
 
 it("disk I/O completes while all threads of Node's thread pool are blocked", async () => {
-  const fifo = join(folder, 'fifo');
+  const fifo = join(directory, 'fifo');
   execFileSync('mkfifo', [fifo]);
   const poolSize = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);
   const blocked = Array.from({ length: poolSize }, () => open(fifo, 'r'));

@@ -15,8 +15,8 @@ import {
   openDiskReader,
   type WantedPages,
 } from '../../../src/native.ts';
-import { newBitmap } from '../../../src/protocols/vmm/disks/bitmaps.ts';
-import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/terms.ts';
+import { addBitmapArguments } from '../../../src/protocols/vmm/disks/bitmaps.ts';
+import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { pairUp } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
@@ -26,23 +26,23 @@ import { tapNbd } from './nbd-tap.ts';
 const PAGES = DISK_BYTES_MAX / 4096;
 /** The first pages of 256 KiB that are written. Two meet at the end of a compact request. */
 const WRITTEN = [0, 2 ** 20 - 256 - 64, 2 ** 20 - 256, 2 ** 31, PAGES - 64];
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-requests-'));
-const [serverPath, socketPath] = [join(folder, 'nbd'), join(folder, 'tap')];
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-requests-'));
+const [serverPath, socketPath] = [join(directory, 'nbd'), join(directory, 'tap')];
 let running: RunningQemu;
 let qmp: Qmp;
 
 before(async () => {
-  const file = await makeQcow2(join(folder, 'image'), DISK_BYTES_MAX);
+  const file = await makeQcow2(join(directory, 'image'), DISK_BYTES_MAX);
   const node = `qcow2,node-name=disk,file.driver=file,file.filename=${file}`;
   running = await launchQemu(
     testQemu(),
     ['-M', 'none', '-display', 'none', '-blockdev', node],
-    folder,
+    directory,
   );
   qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });
   await qmp.ask(
     'block-dirty-bitmap-add',
-    newBitmap({ nodeName: 'disk', sizeBytes: DISK_BYTES_MAX }, 'dirty'),
+    addBitmapArguments({ nodeName: 'disk', sizeBytes: DISK_BYTES_MAX }, 'dirty'),
   );
   for (const page of WRITTEN) {
     const line = `qemu-io disk "write -P 1 ${page * 4096} 256k"`;
@@ -57,7 +57,7 @@ before(async () => {
 after(async () => {
   qmp.close();
   await kill(running.process);
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 for (const isOlder of [false, true]) {

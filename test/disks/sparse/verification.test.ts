@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import { listedRun, pagesIn } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageRun, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
 import {
+  checkDiskSizesForPeer,
   DISK_BYTES_MAX,
   LARGE_DISKS,
-  refuseTooLargeFor,
-} from '../../../src/protocols/vmm/disks/terms.ts';
+} from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
@@ -21,7 +21,7 @@ function readOf(data: readonly number[], firstPage: number, pageCount: number): 
   const first = firstPage - MEMORY_PAGES;
   const hole = (data.find((page) => page >= first) ?? Number.POSITIVE_INFINITY) - first;
   if (first < 0 || hole >= pageCount) return [{ pageCount, bytes: HOLE }];
-  const page = listedRun(HOLE.with(0, 1));
+  const page = perPageRun(HOLE.with(0, 1));
   return hole === 0 ? [page] : [{ pageCount: hole, bytes: HOLE }, page];
 }
 
@@ -81,16 +81,18 @@ test('verification finds data on either host where the other host has a hole', (
 
 test('an older destination receives digest blocks with a single run of limited length', () => {
   const { blocks, differentPages } = verify(2 ** 28, [5, 20_000], [5, 50_000], true);
-  assert.ok(blocks.every((block) => block.length === 1 && pagesIn(block) <= DIGEST_BLOCK_PAGES));
+  assert.ok(
+    blocks.every((block) => block.length === 1 && totalPageCount(block) <= DIGEST_BLOCK_PAGES),
+  );
   assert.equal(differentPages, 2);
 });
 
 test('a disk above 8 TiB is refused for an older destination, with an error that states the limit', () => {
   const [fitting, large] = [[diskOf(2 ** 43)], [diskOf(2 ** 43 + 512)]];
-  refuseTooLargeFor('b', [], fitting);
-  refuseTooLargeFor('b', [LARGE_DISKS], large);
+  checkDiskSizesForPeer('b', [], fitting);
+  checkDiskSizesForPeer('b', [LARGE_DISKS], large);
   assert.throws(
-    () => refuseTooLargeFor('b', [], large),
+    () => checkDiskSizesForPeer('b', [], large),
     /above 8(\.0+)? TiB, the limit of the older release on b/,
   );
 });

@@ -39,12 +39,12 @@ class Sinks {
         ...options,
         protocols: ({ name }) => [...PROTOCOLS, ...(actors.get(name)?.protocols ?? [])],
         onStarted: ({ name }) => {
-          const parts = {
+          const dependencies = {
             node: { id: name } as DwcpNode,
             calls: new OpenCalls(),
             onException: assert.fail,
           };
-          this.#handles.set(name, (actors.get(name) as EmbedderActors).start(parts));
+          this.#handles.set(name, (actors.get(name) as EmbedderActors).start(dependencies));
         },
       },
     );

@@ -34,8 +34,14 @@ export function startHost(
   const actors = new EmbedderActors(definitions);
   const group = { mayBeMember: (peer: string) => peer === 'b', needLink: () => {} };
   const applied = { entryListeners: [] };
-  const parts = { self: 'a', group, applied, view: { events$: new Subject() }, log: () => {} };
-  const router = (actors.protocols[0] as Protocol).spawn(host, parts as never);
+  const dependencies = {
+    self: 'a',
+    group,
+    applied,
+    view: { events$: new Subject() },
+    log: () => {},
+  };
+  const router = (actors.protocols[0] as Protocol).spawn(host, dependencies as never);
   const exceptions: DwcpError[] = [];
   const onException = (error: DwcpError): void => void exceptions.push(error);
   const actor = actors.start({ node: { id: 'a' } as DwcpNode, calls, onException });

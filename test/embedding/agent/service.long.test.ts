@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { EXIT_PERMANENT } from '../../../src/agent/life/exit-status.ts';
+import { EXIT_PERMANENT } from '../../../src/agent/lifecycle/exit-status.ts';
 import { until } from '../../util/until.ts';
 import { type Host, setUpHost } from './host.ts';
 

@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { realParts } from '../../../src/actors/assembly/real-parts.ts';
-import { type NodeParts, startNodeFrom } from '../../../src/actors/assembly/start.ts';
+import { realDependencies } from '../../../src/actors/assembly/real-dependencies.ts';
+import { type NodeDependencies, startNodeFrom } from '../../../src/actors/assembly/start.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { identityFiles, saveNode } from '../../../src/identity/files.ts';
@@ -100,7 +100,10 @@ export class RealCluster implements TestCluster {
       ...this.#optionsOf(host),
     };
     const redirect = (address: HostPort): HostPort => this.#switchboard.redirect(host, address);
-    this.#nodes.set(host, await startNodeFrom(options, redirected(realParts(options), redirect)));
+    this.#nodes.set(
+      host,
+      await startNodeFrom(options, redirected(realDependencies(options), redirect)),
+    );
   }
 
   async #untilLinked(host: Host): Promise<void> {
@@ -123,12 +126,16 @@ function peersOf(host: Host): readonly Host[] {
 }
 
 /** Makes both transports dial the address that `redirect` returns. */
-function redirected(parts: NodeParts, redirect: (address: HostPort) => HostPort): NodeParts {
-  const dialBulk = parts.bulk.dial.bind(parts.bulk);
-  parts.bulk.dial = (options) => dialBulk({ ...options, address: redirect(options.address) });
-  const makeControl: NodeParts['makeControl'] = (...args) => {
-    const control = parts.makeControl(...args);
+function redirected(
+  dependencies: NodeDependencies,
+  redirect: (address: HostPort) => HostPort,
+): NodeDependencies {
+  const dialBulk = dependencies.bulk.dial.bind(dependencies.bulk);
+  dependencies.bulk.dial = (options) =>
+    dialBulk({ ...options, address: redirect(options.address) });
+  const makeControl: NodeDependencies['makeControl'] = (...args) => {
+    const control = dependencies.makeControl(...args);
     return { ...control, dial: (address, ...rest) => control.dial(redirect(address), ...rest) };
   };
-  return { ...parts, makeControl };
+  return { ...dependencies, makeControl };
 }

@@ -60,15 +60,15 @@ test('every kind of timer advances every simulated clock by exactly its delay', 
 test('callbacks run in the same order as in Node, and cleared timers never run', () =>
   runToEnd(async (_, { sleep }) => {
     const order: string[] = [];
-    const note = (what: string): void => void order.push(what);
+    const record = (what: string): void => void order.push(what);
     const ticking = setInterval(() => order.push('interval') === 6 && clearInterval(ticking), 2);
-    setTimeout(note, 0, 'timeout');
-    setImmediate(note, 'immediate');
-    queueMicrotask(() => note('microtask'));
-    process.nextTick(note, 'tick');
-    clearTimeout(setTimeout(note, 1, 'cleared'));
-    clearTimeout(Number(setTimeout(note, 1, 'cleared by number')));
-    clearImmediate(setImmediate(note, 'cleared immediate'));
+    setTimeout(record, 0, 'timeout');
+    setImmediate(record, 'immediate');
+    queueMicrotask(() => record('microtask'));
+    process.nextTick(record, 'tick');
+    clearTimeout(setTimeout(record, 1, 'cleared'));
+    clearTimeout(Number(setTimeout(record, 1, 'cleared by number')));
+    clearImmediate(setImmediate(record, 'cleared immediate'));
     await sleep(20);
     assert.deepEqual(order, ['tick', 'microtask', 'immediate', 'timeout', 'interval', 'interval']);
   }));

@@ -184,7 +184,7 @@ test('the one-runner checker detects an agent that restarts the VM of a host tha
 });
 
 test('the checkers detect a deliberate bug that loses memory pages', async ({ mock }) => {
-  mock.method(SimMemory.prototype, 'land', () => {});
+  mock.method(SimMemory.prototype, 'writePage', () => {});
   const agent: Agent = (node) =>
     node.id === 'host-0' && node.migrate('x', { to: 'host-1', verify: 'off' }).done;
   assert.match((await violationOf(agent, WITH_VM))?.checker ?? '', /^(?:landings|guest-writes)$/);

@@ -11,13 +11,13 @@ import { type DwcpNode, memoryGuest, startNode } from '../../../src/index.ts';
 import { STREAM_LIMITS } from '../../../src/protocols/streams/types.ts';
 import { until } from '../../util/until.ts';
 
-const [, , folder = ''] = process.argv;
+const [, , directory = ''] = process.argv;
 const host = '127.0.0.1';
 const authority = await createAuthority();
 
 async function start(id: string, peer: string, port: number): Promise<DwcpNode> {
-  const identity = saveNode(join(folder, id), await issueNode(authority, id));
-  const own = { id, identity, dataDir: join(folder, id, 'data'), listen: { host, port: 0 } };
+  const identity = saveNode(join(directory, id), await issueNode(authority, id));
+  const own = { id, identity, dataDir: join(directory, id, 'data'), listen: { host, port: 0 } };
   return startNode({ ...own, peers: [{ id: peer, host, port }] });
 }
 

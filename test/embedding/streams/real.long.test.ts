@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { checkContent, content, contentAt } from '../../../bench/embedder/stream-content.ts';
-import { inVmFolder } from '../../../bench/migration/vm-folder.ts';
+import { withVmDirectory } from '../../../bench/migration/vm-directory.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 import type { Host } from '../../conformance/embedder/cluster.ts';
 import { until } from '../../util/until.ts';
@@ -122,8 +122,8 @@ test('a stream is unencrypted only if both hosts have turned encryption off', as
 
 test('a VM migrates while other streams are stalled or busy, and the process exits after the nodes stop', async () => {
   const program = fileURLToPath(new URL('./busy-host.js', import.meta.url));
-  const { stdout } = await inVmFolder((folder) =>
-    promisify(execFile)(process.execPath, [program, folder], { timeout: 120_000 }),
+  const { stdout } = await withVmDirectory((directory) =>
+    promisify(execFile)(process.execPath, [program, directory], { timeout: 120_000 }),
   );
   assert.equal(stdout, 'b ERR_DWCP_CLOSED\n');
 });

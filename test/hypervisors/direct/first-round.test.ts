@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { FirstRound } from '../../../src/hypervisors/first-round.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { scanned } from '../../util/scanned.ts';
 import { startRamHolder } from './ram-holder.ts';
 
@@ -43,7 +43,7 @@ async function start(t: TestContext) {
   return {
     holder,
     round,
-    next: async () => listed(await promised((done) => round.next(done))),
+    next: async () => listed(await toPromise((done) => round.next(done))),
     async scan() {
       const found = createPageSet(PAGES);
       await scanned(tracker, found);
@@ -105,7 +105,7 @@ test(
     const tablesKiB = () =>
       Number(/VmPTE:\s+(\d+)/.exec(readFileSync(`/proc/${holder.pid}/status`, 'utf8'))?.[1]);
     const before = tablesKiB();
-    while (round.hasNext) await promised((done) => round.next(done));
+    while (round.hasNext) await toPromise((done) => round.next(done));
     await holder.do('write', pageCount - 1, 1);
     const found = createPageSet(pageCount);
     await scanned(tracker, found);

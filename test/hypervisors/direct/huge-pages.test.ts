@@ -12,7 +12,7 @@ import {
 import { qemuGuest } from '../../../src/hypervisors/qemu-guest.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { testQemu } from '../../disks/images.ts';
 
 const MODULE = new URL('../../../src/hypervisors/qemu/direct/huge-pages.js', import.meta.url);
@@ -23,7 +23,7 @@ async function start(t: TestContext, ...memory: readonly string[]): Promise<Gues
   const args = ['-machine', 'q35', '-nodefaults', '-display', 'none', '-S', ...memory];
   const guest = await qemuGuest({ name: 'vm', args, qemu: testQemu() }).open({ dataDir });
   t.after(async () => {
-    await promised<void>((done) => guest.kill(done));
+    await toPromise<void>((done) => guest.kill(done));
     rmSync(dataDir, { recursive: true, force: true });
   });
   return guest;
@@ -65,8 +65,8 @@ test('without permission to mount a tmpfs, the RAM file falls back to a memfd an
     const { fd } = createRamFile({ sizeBytes: ${HUGE_PAGE_BYTES}, hugePageBytes: 0 });
     console.log(readlinkSync('/proc/self/fd/' + fd), hugeTmpfsProblem());`;
   const node = [process.execPath, '--input-type=module', '-e', program];
-  const said = execFileSync('setpriv', ['--bounding-set=-sys_admin', ...node], {
+  const output = execFileSync('setpriv', ['--bounding-set=-sys_admin', ...node], {
     encoding: 'utf8',
   });
-  assert.match(said, /^\/memfd:dwcp-guest-ram .*fsopen.*not permitted/);
+  assert.match(output, /^\/memfd:dwcp-guest-ram .*fsopen.*not permitted/);
 });

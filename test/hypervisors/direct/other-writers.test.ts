@@ -26,9 +26,9 @@ const qemu = JSON.parse(
 ) as QemuBinary;
 
 function scratch(t: TestContext): string {
-  const folder = mkdtempSync('/dev/shm/dwcp-writers-');
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  const directory = mkdtempSync('/dev/shm/dwcp-writers-');
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 }
 
 /** A vhost-user back-end that answers only GET_FEATURES (1) and GET_PROTOCOL_FEATURES (15). It never maps any RAM. */
@@ -136,15 +136,15 @@ test("an unprivileged agent reports that a root process maps, or could map, a VM
     await once(child.stdout, 'readable');
     return child.pid ?? 0;
   };
-  const folder = scratch(t);
-  chmodSync(folder, 0o777);
-  const pid = await map(join(folder, 'ram'), NOBODY);
+  const directory = scratch(t);
+  chmodSync(directory, 0o777);
+  const pid = await map(join(directory, 'ram'), NOBODY);
   const file = { ...(sharedFiles(pid)[0] ?? assert.fail()), id: 'ram', address: 0 };
   const args = [...AS_NOBODY, '--input-type=module', '-e', AGENT, JSON.stringify([pid, file])];
   const verdict = async () => (await promisify(execFile)('setpriv', args)).stdout.trim();
 
   assert.match(await verdict(), /could map the file of its RAM "ram".*directory as mem-path/);
-  rmSync(join(folder, 'ram'));
+  rmSync(join(directory, 'ram'));
   assert.equal(await verdict(), 'null', 'a file without a name is safe');
   await map(file.path, 0);
   assert.match(await verdict(), /a process that the agent may not inspect maps its RAM/);

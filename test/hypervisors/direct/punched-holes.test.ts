@@ -6,9 +6,14 @@ import { closeSync, openSync, readFileSync, statSync, writeFileSync } from 'node
 import { type TestContext, test } from 'node:test';
 import { hugeTmpfsProblem } from '../../../src/hypervisors/qemu/direct/huge-pages.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
-import { createPageSet, digestPages, joinRegions, trackOutside } from '../../../src/native.ts';
+import {
+  createPageSet,
+  digestPages,
+  joinRegions,
+  trackExternalProcess,
+} from '../../../src/native.ts';
 import type { TrackedSlice } from '../../../src/ports/memory.ts';
-import { promised } from '../../../src/util/promised.ts';
+import { toPromise } from '../../../src/util/promised.ts';
 import { scanned } from '../../util/scanned.ts';
 import { type PageKind, startRamHolder } from './ram-holder.ts';
 
@@ -22,7 +27,7 @@ async function start(t: TestContext, hasOwnTables: boolean, kind: PageKind = 'sm
   const holder = await startRamHolder(t, FILES, PAGES, kind);
   const ranges = holder.files.map((file) => ({ ...file, fd: openSync(file.path, 'r+') }));
   const region = joinRegions(ranges);
-  const tracker = trackOutside({ pid: holder.pid, ranges, hasOwnTables });
+  const tracker = trackExternalProcess({ pid: holder.pid, ranges, hasOwnTables });
   for (const { fd } of ranges) closeSync(fd);
   t.after(() => {
     tracker.close();
@@ -35,7 +40,7 @@ async function start(t: TestContext, hasOwnTables: boolean, kind: PageKind = 'sm
     async trackData(): Promise<number[]> {
       const found = createPageSet(FILES * PAGES);
       const next = () =>
-        promised<TrackedSlice>((done) => tracker.trackNextSlice?.(found, 'skip', done));
+        toPromise<TrackedSlice>((done) => tracker.trackNextSlice?.(found, 'skip', done));
       while ((await next()).pagesLeft > 0);
       return span(0, FILES * PAGES).filter((page) => found.has(page));
     },

@@ -142,9 +142,9 @@ export class Loader {
 }
 
 export function socketPath(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-stream-'));
-  t.after(() => rmSync(folder, { recursive: true, force: true }));
-  return join(folder, 's');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-stream-'));
+  t.after(() => rmSync(directory, { recursive: true, force: true }));
+  return join(directory, 's');
 }
 
 export interface FakeQemu {

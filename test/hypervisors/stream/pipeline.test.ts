@@ -93,7 +93,7 @@ test('the source buffers a bounded number of pages while the destination is not 
   stream.write(partOf(Array.from({ length: pages }, (_, page) => record('ram', page, content))));
   await until(() => carrier.counters().waitingBytes > 0, 'pages wait');
   let isCarried = false;
-  carrier.whenCarried(() => {
+  carrier.whenDelivered(() => {
     isCarried = true;
   });
   await delay(100);

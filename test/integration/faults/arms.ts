@@ -37,11 +37,11 @@ export function memoryArm(): Arm {
 export function qemuArm(): Arm {
   const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
   const { binary, args, env } = JSON.parse(found) as QemuBinary;
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
-  const firmware = join(folder, 'counter.bin');
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-counter-'));
+  const firmware = join(directory, 'counter.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
   // Random data makes the first round take a while, because untouched pages are not sent.
-  const noise = join(folder, 'noise.bin');
+  const noise = join(directory, 'noise.bin');
   writeFileSync(noise, randomBytes(FILLED_BYTES));
   const loader = ['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
   const machine = ['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', '64M', '-nodefaults'];
@@ -52,6 +52,6 @@ export function qemuArm(): Arm {
     settings: { qemu: { binary, args, env } },
     options: { args: [...machine, ...memory, ...devices, ...loader] },
     census: ({ directory, dataDirs }) => new QemuCensus(directory, dataDirs),
-    dispose: () => rmSync(folder, { recursive: true, force: true }),
+    dispose: () => rmSync(directory, { recursive: true, force: true }),
   };
 }

@@ -25,7 +25,7 @@ export interface Scenario {
   /** The guest keeps running, while the source waits for the destination to return. */
   readonly isWaiting: boolean;
   /** The source's copy was frozen, so it resumes only after the abort is in the log. */
-  readonly isFenced: boolean;
+  readonly isFrozen: boolean;
   /** The destination stays down, and an operator claims the guest for the source. */
   readonly isClaimed: boolean;
 }
@@ -45,7 +45,7 @@ function at(
     delayMs: 0,
     isUnknown: false,
     isWaiting: false,
-    isFenced: false,
+    isFrozen: false,
     isClaimed: false,
   } as const;
   return { ...plain, victim, step, ends, ...variation };
@@ -94,10 +94,10 @@ export const scenarios: readonly Scenario[] = [
   }),
   // The destination dies before committing, possibly after `fenced` was sent. The other two hosts
   // commit the abort without it.
-  at('destination', 'source', 'before load', { isFenced: true }),
-  at('destination', 'source', 'before send loaded', { isFenced: true }),
-  at('destination', 'source', 'before put arrival', { isFenced: true }),
-  at('destination', 'source', 'after put arrival', { isFenced: true }),
+  at('destination', 'source', 'before load', { isFrozen: true }),
+  at('destination', 'source', 'before send loaded', { isFrozen: true }),
+  at('destination', 'source', 'before put arrival', { isFrozen: true }),
+  at('destination', 'source', 'after put arrival', { isFrozen: true }),
   // The destination dies after its commit is in the log. It owns the guest, and resumes it after
   // restarting.
   at('destination', 'destination', 'before resume', { isUnknown: true }),

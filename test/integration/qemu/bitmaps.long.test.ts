@@ -8,7 +8,7 @@ import { clientOf, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
-import { COUNTER, GUEST, MACHINE, qemu, qemuFolders } from './hosts.ts';
+import { COUNTER, GUEST, MACHINE, qemu, qemuDirectories } from './hosts.ts';
 
 const PRIVATE = [...MACHINE, '-object', 'memory-backend-ram,id=mem0,size=64M', ...COUNTER];
 const LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 5000, iops_rd: 0, iops_wr: 0 };
@@ -36,8 +36,8 @@ async function leaves(host: Host): Promise<void> {
   await settled(cluster);
   const index = host === 'a' ? 0 : 1;
   const guests = join(cluster.dataDirs[index] ?? '', 'qemu-guests');
-  const hasMonitor = (folder: string): boolean => existsSync(join(guests, folder, 'op'));
-  await until(() => !qemuFolders(cluster, index).some(hasMonitor), `no VM is left on ${host}`);
+  const hasMonitor = (directory: string): boolean => existsSync(join(guests, directory, 'op'));
+  await until(() => !qemuDirectories(cluster, index).some(hasMonitor), `no VM is left on ${host}`);
 }
 
 /** The disk's limit, and the dirty bytes of each bitmap that is not dwcp's. */

@@ -12,10 +12,10 @@ import { until } from '../../util/until.ts';
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
 export const qemu: QemuBinary = { binary, args, env };
-export const folder: string = mkdtempSync(join(tmpdir(), 'dwcp-qemu-move-'));
-const firmware = join(folder, 'counter.bin');
+export const directory: string = mkdtempSync(join(tmpdir(), 'dwcp-qemu-move-'));
+const firmware = join(directory, 'counter.bin');
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
-process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
+process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 
 export const PAGES = 16384;
 export const MACHINE: readonly string[] = [
@@ -44,7 +44,7 @@ export const NOISY: readonly string[] = withNoise(2 ** 20);
 export const LOUD: readonly string[] = withNoise(16 * 2 ** 20);
 
 /** `WITH_CACHED_DISK` is `LOUD` with a disk of the same data, as if the guest had read it. */
-export const CACHED_DISK: string = join(folder, `noise-${16 * 2 ** 20}.bin`);
+export const CACHED_DISK: string = join(directory, `noise-${16 * 2 ** 20}.bin`);
 export const WITH_CACHED_DISK: readonly string[] = [
   ...LOUD,
   '-drive',
@@ -63,7 +63,7 @@ export async function countsOn(watch: TickWatch, by: number): Promise<void> {
 }
 
 function withNoise(sizeBytes: number): readonly string[] {
-  const noise = join(folder, `noise-${sizeBytes}.bin`);
+  const noise = join(directory, `noise-${sizeBytes}.bin`);
   writeFileSync(noise, randomBytes(sizeBytes));
   return [...GUEST, '-device', `loader,file=${noise},addr=0x1000000,force-raw=on`];
 }

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { GuestStatus } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
-import { countsOn, folder, type Hosts, LOUD, start, withHosts } from './hosts.ts';
+import { countsOn, directory, type Hosts, LOUD, start, withHosts } from './hosts.ts';
 
 const CAUSE = 'cannot track the writes of this QEMU: .*PTRACE_SEIZE';
 
@@ -20,21 +20,21 @@ async function dwcp({ cluster }: Hosts, host: string, ...argv: string[]): Promis
 test("a VM that cannot be traced falls back to QEMU's migration stream, and list, status and receipt give the cause", (t) =>
   withHosts(async (hosts) => {
     const { a, watch } = hosts;
-    const program = join(folder, 'tracer');
+    const program = join(directory, 'tracer');
     execFileSync('g++', ['-o', program, 'test/integration/qemu/tracer.cc']);
     await start(hosts, LOUD);
     const isListed = (dataPath: string) => async () => (await a.guests())[0]?.memory === dataPath;
     await until(isListed('direct'), 'the agent has tried the direct path');
     const tracer = spawn(program, [String((await a.guests())[0]?.pid)]);
     t.after(() => tracer.kill('SIGKILL'));
-    const [said] = await once(tracer.stdout, 'data');
-    if (String(said) !== 'traced\n') return t.skip('this user may not trace a QEMU');
+    const [output] = await once(tracer.stdout, 'data');
+    if (String(output) !== 'traced\n') return t.skip('this user may not trace a QEMU');
 
     // The bandwidth limit keeps the migration running while the test reads the agent's status.
     await a.setMaxBandwidth('b', 10_000);
-    const move = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
-    const moving = dwcp(hosts, 'a', ...move, 'b');
-    await Promise.race([moving, until(isListed('stream'), 'the move has chosen its data path')]);
+    const migrateArgs = ['migrate', 'vm', '--max-downtime', '5000', '--to'];
+    const migration = dwcp(hosts, 'a', ...migrateArgs, 'b');
+    await Promise.race([migration, until(isListed('stream'), 'the move has chosen its data path')]);
     // A traced process cannot be frozen for switchover, so end the tracer.
     tracer.kill('SIGKILL');
     await once(tracer, 'exit');
@@ -46,14 +46,14 @@ test("a VM that cannot be traced falls back to QEMU's migration stream, and list
     }
     await a.setMaxBandwidth('b', 0);
     assert.match(
-      await moving,
+      await migration,
       new RegExp(`^memory was sent through QEMU's migration stream: ${CAUSE}`, 'm'),
     );
-    assert.match(await moving, /^16384 pages compared, 0 differ$/m);
+    assert.match(await migration, /^16384 pages compared, 0 differ$/m);
     await countsOn(watch, 10);
 
     assert.match(
-      await dwcp(hosts, 'b', ...move, 'a'),
+      await dwcp(hosts, 'b', ...migrateArgs, 'a'),
       /^memory was sent over the direct path \(shared RAM\)$/m,
     );
     await countsOn(watch, 10);

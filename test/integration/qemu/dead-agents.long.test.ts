@@ -18,7 +18,7 @@ import {
   NOISY,
   PAGES,
   processesOf,
-  qemuFolders,
+  qemuDirectories,
   start,
   states,
   withHosts,
@@ -28,67 +28,70 @@ import {
  * Starts a migration slow enough to last for seconds, and resolves partway through it. QEMU sees
  * dwcp's send window rather than the link's speed, so it may already have paused the guest.
  */
-async function moveUnderWay(
+async function startMigration(
   hosts: Hosts,
   dataPath: DataPathName,
-): Promise<{ readonly rejected: Promise<void>; readonly saidWhileStopped: readonly string[] }> {
+): Promise<{ readonly rejected: Promise<void>; readonly reportsWhileStopped: readonly string[] }> {
   const { a } = hosts;
   await start(hosts, NOISY, dataPath);
   let hasStarted = (): void => {};
   const started = new Promise<void>((resolve) => {
     hasStarted = resolve;
   });
-  const saidWhileStopped: string[] = [];
+  const reportsWhileStopped: string[] = [];
   const onProgress = ({ migrationId, phase, wireBytes, reason }: MigrationProgress): void => {
-    if (phase === 'stopAndCopy') saidWhileStopped.push(reason);
+    if (phase === 'stopAndCopy') reportsWhileStopped.push(reason);
     const isUnderWay = phase === 'precopy' || phase === 'stopAndCopy';
-    if (!isNoted(hosts, 'a/data/outgoing', migrationId)) return;
+    if (!isRecorded(hosts, 'a/data/outgoing', migrationId)) return;
     if (isUnderWay && wireBytes > 100_000) hasStarted();
   };
-  const move = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
-  const rejected = assert.rejects(move, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
+  const migration = a.migrate('vm', { to: 'b', maxBandwidth: 50_000 }, onProgress);
+  const rejected = assert.rejects(migration, { code: 'ERR_DWCP_PEER_UNREACHABLE' });
   // The promise is awaited later. An early rejection must not kill the process before cleanup.
   rejected.catch(() => {});
-  await Promise.race([started, move.then(() => assert.fail('the move ended before its midst'))]);
-  assert.equal(qemuFolders(hosts.cluster, 1).length, 1, 'the destination QEMU waits');
-  return { rejected, saidWhileStopped };
+  await Promise.race([
+    started,
+    migration.then(() => assert.fail('the move ended before its midst')),
+  ]);
+  assert.equal(qemuDirectories(hosts.cluster, 1).length, 1, 'the destination QEMU waits');
+  return { rejected, reportsWhileStopped };
 }
 
 /**
  * A migration survives an agent's death only if that agent has stored its record, and the rounds do
  * not wait for that.
  */
-function isNoted({ cluster }: Hosts, folder: string, migrationId: string): boolean {
-  return existsSync(join(cluster.directory, folder, migrationId));
+function isRecorded({ cluster }: Hosts, directory: string, migrationId: string): boolean {
+  return existsSync(join(cluster.directory, directory, migrationId));
 }
 
-async function moveSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
+async function assertMigrationSucceeds({ cluster, a, b, watch }: Hosts): Promise<void> {
   await ready(cluster);
   const receipt = await a.migrate('vm', { to: 'b' }, () => {});
   assert.equal(receipt.verified, true);
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
-  await untilEqual(() => qemuFolders(cluster, 0), [], 'the source left nothing behind');
+  await untilEqual(() => qemuDirectories(cluster, 0), [], 'the source left nothing behind');
 }
 
 async function destinationDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
-  const { rejected, saidWhileStopped } = await moveUnderWay(hosts, dataPath);
+  const { rejected, reportsWhileStopped } = await startMigration(hosts, dataPath);
   await hosts.cluster.crash('b');
   await rejected;
   // With the guest paused, the source waits only for the allowed downtime (under a second), not for
   // the link's grace period (two seconds).
-  assert.doesNotMatch(saidWhileStopped.join('\n'), /is down for \S+ s of [1-9]/);
+  assert.doesNotMatch(reportsWhileStopped.join('\n'), /is down for \S+ s of [1-9]/);
   await countsOn(hosts.watch, 10);
   await hosts.cluster.restart('b');
   await until(
-    () => qemuFolders(hosts.cluster, 1).length === 0,
+    () => qemuDirectories(hosts.cluster, 1).length === 0,
     'the destination QEMU and its folder are gone',
   );
-  await moveSucceeds(hosts);
+  await assertMigrationSucceeds(hosts);
 }
 
 async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
-  const { rejected } = await moveUnderWay(hosts, dataPath);
+  const { rejected } = await startMigration(hosts, dataPath);
   await hosts.cluster.crash('a');
   await rejected;
   const [destination] = processesOf(hosts.cluster, 1);
@@ -99,9 +102,12 @@ async function sourceDies(hosts: Hosts, dataPath: DataPathName): Promise<void> {
   await countsOn(hosts.watch, 10);
   const [guest] = await hosts.b.guests();
   assert.notEqual(guest?.pid, destination, 'the first destination QEMU ended with its stream');
-  await until(() => qemuFolders(hosts.cluster, 0).length === 0, 'the source left nothing behind');
+  await until(
+    () => qemuDirectories(hosts.cluster, 0).length === 0,
+    'the source left nothing behind',
+  );
   await untilEqual(
-    () => qemuFolders(hosts.cluster, 1).length,
+    () => qemuDirectories(hosts.cluster, 1).length,
     1,
     'nor did the first destination QEMU',
   );
@@ -120,9 +126,9 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   await a.setMaxBandwidth('b', 500_000);
   let crashing: Promise<void> | null = null;
   // A busy machine may load the VM too slowly for a shorter downtime.
-  const terms = { to: 'b', maxDowntimeMs: 5_000 } as const;
-  const moving = a.migrate('vm', terms, ({ migrationId, phase, ackedBytes }) => {
-    if (dataPath === 'direct' && !isNoted(hosts, 'b/data/incoming', migrationId)) return;
+  const options = { to: 'b', maxDowntimeMs: 5_000 } as const;
+  const migration = a.migrate('vm', options, ({ migrationId, phase, ackedBytes }) => {
+    if (dataPath === 'direct' && !isRecorded(hosts, 'b/data/incoming', migrationId)) return;
     if (phase === 'precopy' && ackedBytes > 500_000) crashing ??= cluster.crash('b');
   });
   await until(() => crashing !== null, 'pages come');
@@ -131,7 +137,7 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   await countsOn(watch, 10);
   await a.setMaxBandwidth('b', 0);
   await cluster.restart('b');
-  const { restarts, verified, comparedPages } = await moving;
+  const { restarts, verified, comparedPages } = await migration;
   assert.deepEqual(
     { restarts, verified, comparedPages },
     { restarts: 1, verified: true, comparedPages: PAGES },
@@ -143,7 +149,11 @@ async function destinationComesBack(hosts: Hosts, dataPath: DataPathName): Promi
   }
   await countsOn(watch, 10);
   assert.deepEqual([await states(a), await states(b)], [[], ['running']]);
-  await untilEqual(() => qemuFolders(cluster, 1).length, 1, 'the orphan and its folder are gone');
+  await untilEqual(
+    () => qemuDirectories(cluster, 1).length,
+    1,
+    'the orphan and its folder are gone',
+  );
 }
 
 for (const { dataPath, mode } of FAULTY_WAYS) {
@@ -175,12 +185,16 @@ test('a migration with local disks keeps the pages and blocks already sent when 
       ] as const) {
         await client.setMaxBandwidth(to, 500_000);
         let isMidway = false;
-        const moving = client.migrate('vm', { ...options, to }, ({ migrationId, ackedBytes }) => {
-          const records = [`${from}/data/outgoing`, `${to}/data/incoming`];
-          isMidway ||=
-            ackedBytes > 600_000 && records.every((each) => isNoted(hosts, each, migrationId));
-        });
-        moving.catch(() => {});
+        const migration = client.migrate(
+          'vm',
+          { ...options, to },
+          ({ migrationId, ackedBytes }) => {
+            const records = [`${from}/data/outgoing`, `${to}/data/incoming`];
+            isMidway ||=
+              ackedBytes > 600_000 && records.every((each) => isRecorded(hosts, each, migrationId));
+          },
+        );
+        migration.catch(() => {});
         await until(() => isMidway, 'the disks have arrived, and some pages');
         const ram = () => processesOf(cluster, to === 'a' ? 0 : 1).flatMap((pid) => ramOf(pid));
         const before = ram();
@@ -202,7 +216,7 @@ test('a migration with local disks keeps the pages and blocks already sent when 
         assert.deepEqual(ram(), before, 'the RAM was kept');
         await countsOn(watch, 10);
         await untilEqual(
-          () => qemuFolders(cluster, from === 'a' ? 0 : 1),
+          () => qemuDirectories(cluster, from === 'a' ? 0 : 1),
           [],
           'the source is gone',
         );
@@ -217,9 +231,12 @@ test("an agent that died right after starting a VM clears its own pause record o
     const { cluster } = hosts;
     await start(hosts, NOISY);
     await cluster.crash('a');
-    const [folder = ''] = qemuFolders(cluster, 0);
-    const pauseNote = join(cluster.dataDirs[0] ?? '', 'qemu-guests', folder, 'standing');
-    writeFileSync(pauseNote, 'stopped');
+    const [directory = ''] = qemuDirectories(cluster, 0);
+    const pauseCausePath = join(cluster.dataDirs[0] ?? '', 'qemu-guests', directory, 'standing');
+    writeFileSync(pauseCausePath, 'stopped');
     await cluster.restart('a');
-    await until(() => readFileSync(pauseNote, 'utf8') === 'own', 'the agent settles the guest');
+    await until(
+      () => readFileSync(pauseCausePath, 'utf8') === 'own',
+      'the agent settles the guest',
+    );
   }));

@@ -10,13 +10,13 @@ import { until, untilEqual } from '../../util/until.ts';
 import {
   countsOn,
   type DataPathName,
-  endlessMove,
   type Hosts,
   LOUD,
   PAGES,
   processesOf,
-  qemuFolders,
+  qemuDirectories,
   start,
+  startEndlessMigration,
   states,
   withHosts,
 } from './hosts.ts';
@@ -39,13 +39,17 @@ async function destinationIsKilled(hosts: Hosts, dataPath: DataPathName): Promis
   // The bandwidth limit stretches the migration to a minute, so that even a slow-starting
   // destination QEMU is killed partway through.
   await a.setMaxBandwidth('b', 300_000);
-  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, onProgress);
+  const migration = a.migrate(
+    'vm',
+    { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' },
+    onProgress,
+  );
   // Device state is sent only once, so the destination QEMU that receives it must be connected by then.
   const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
   const thirdWaits = () => killed.length === 2 && processesOf(cluster, 1).some(isNext);
-  await Promise.race([moving, until(thirdWaits, 'the third destination QEMU waits')]);
+  await Promise.race([migration, until(thirdWaits, 'the third destination QEMU waits')]);
   await a.setMaxBandwidth('b', 0);
-  const receipt = await moving;
+  const receipt = await migration;
   assert.equal(killed.length, 2, 'both were killed in its midst');
   assert.equal(receipt.verified, true);
   assert.deepEqual([receipt.comparedPages, receipt.differentPages], [PAGES, 0]);
@@ -83,20 +87,20 @@ test('a migration survives ten deaths of the destination QEMU, but fails if they
   withHosts(async (hosts) => {
     const { cluster, a, b, watch } = hosts;
     await start(hosts, LOUD);
-    const failing = await endlessMove(a);
+    const failing = await startEndlessMigration(a);
     await killDestinations(cluster, 17);
-    await assert.rejects(failing.moving, { code: 'ERR_DWCP_GUEST_FAILED' });
+    await assert.rejects(failing.migration, { code: 'ERR_DWCP_GUEST_FAILED' });
     await countsOn(watch, 10);
     assert.deepEqual(await states(a), ['running']);
     assert.ok(!(await states(b)).includes('running'));
     await untilEqual(() => states(b), [], 'the destination forgets the VM');
-    await until(() => qemuFolders(cluster, 1).length === 0, 'its folder is removed');
-    const { moving } = await endlessMove(a);
+    await until(() => qemuDirectories(cluster, 1).length === 0, 'its folder is removed');
+    const { migration } = await startEndlessMigration(a);
     const killed = await killDestinations(cluster, 10);
     const isNext = (pid: number) => !killed.includes(pid) && isConnected(pid);
     await until(() => processesOf(cluster, 1).some(isNext), 'the next destination QEMU waits');
     await a.setMaxBandwidth('b', 0);
-    assert.equal((await moving).verified, true);
+    assert.equal((await migration).verified, true);
     await countsOn(watch, 10);
   }));
 
@@ -106,10 +110,10 @@ test("unplugging a device during pre-copy fails the migration with the device's 
     const usb = ['-device', 'qemu-xhci', '-device', 'usb-tablet,id=tablet'];
     await start(hosts, [...LOUD, ...usb, '-qmp', `unix:${path},server=on,wait=off`]);
     const monitor = await openQmp({ path, onEvent: () => {}, onClose: () => {} });
-    const { moving } = await endlessMove(hosts.a);
+    const { migration } = await startEndlessMigration(hosts.a);
     await monitor.ask('device_del', { id: 'tablet' }).finally(() => monitor.close());
     await hosts.a.setMaxBandwidth('b', 0);
-    await assert.rejects(moving, /"vm" changed during the migration: device tablet/);
+    await assert.rejects(migration, /"vm" changed during the migration: device tablet/);
     await countsOn(hosts.watch, 10);
   }));
 
@@ -122,11 +126,11 @@ test('truncating a RAM file during pre-copy fails the migration with that cause,
       hosts,
       LOUD.map((arg) => arg.replace('memory-backend-memfd', backend)),
     );
-    const { moving } = await endlessMove(hosts.a);
+    const { migration } = await startEndlessMigration(hosts.a);
     // The guest never touches the random filler data in its upper memory.
     truncateSync(file, 24 * 2 ** 20);
     await hosts.a.setMaxBandwidth('b', 0);
-    await assert.rejects(moving, /a RAM file of "vm" was truncated/);
+    await assert.rejects(migration, /a RAM file of "vm" was truncated/);
     await countsOn(hosts.watch, 10);
     // The agent may have last polled the guest while the migration had it paused.
     await until(

@@ -7,10 +7,10 @@ import { linkOf } from '../../../src/hypervisors/vmm/find-process.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
-import { countsOn, folder, GUEST, qemu, states } from './hosts.ts';
+import { countsOn, directory, GUEST, qemu, states } from './hosts.ts';
 
-const HELD = join(folder, 'held');
-const MORE = join(folder, 'more.sh');
+const HELD = join(directory, 'held');
+const MORE = join(directory, 'more.sh');
 /** A destination QEMU starts only when the file `HELD` is gone, and `MORE` may change its arguments. */
 const WRAPPER = `case "$*" in *-incoming*) while [ -e ${HELD} ]; do sleep 0.05; done; . ${MORE};; esac; exec "$@"`;
 const EXTRA_DEVICE = 'set -- "$@" -device virtio-rng-pci';
@@ -45,15 +45,15 @@ test('pages are sent before the destination QEMU has started, and its later refu
     writeFileSync(MORE, more);
     writeFileSync(HELD, '');
     let isWaiting = false;
-    const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ reason }) => {
+    const migration = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ reason }) => {
       isWaiting ||= /waiting for the process/.test(reason);
     });
-    moving.catch(() => {});
+    migration.catch(() => {});
     await until(() => isWaiting, 'the first round has ended');
     assert.ok(ramOf(cluster.pid('b')).some((path) => statSync(path).blocks > 0));
     await countsOn(watch, 3);
     rmSync(HELD);
-    return moving;
+    return migration;
   };
   const leavesNothing = async (): Promise<void> => {
     const runs = join(cluster.dataDirs[1] ?? '', 'qemu-guests');

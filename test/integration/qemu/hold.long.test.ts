@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { heldCopyIsCurrent, ready } from '../../util/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
-import { countsOn, type Hosts, NOISY, qemuFolders, start, states, withHosts } from './hosts.ts';
+import { countsOn, type Hosts, NOISY, qemuDirectories, start, states, withHosts } from './hosts.ts';
 
 const ignore = (): void => {};
 
@@ -70,10 +70,10 @@ test('a held migration survives a restart of both agents and a refused cutover, 
     });
     assert.deepEqual([back.verified, back.cutoverMs !== null], [true, true]);
 
-    await untilEqual(() => qemuFolders(cluster, 1), [], 'the last source is gone');
+    await untilEqual(() => qemuDirectories(cluster, 1), [], 'the last source is gone');
     await a.hold('vm', { to: 'b' }, ignore);
     await a.stopVm('vm', true);
-    await untilEqual(() => qemuFolders(cluster, 1), [], 'the stop has ended the hold');
+    await untilEqual(() => qemuDirectories(cluster, 1), [], 'the stop has ended the hold');
   });
 });
 

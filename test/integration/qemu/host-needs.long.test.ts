@@ -11,11 +11,11 @@ import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
-import { folder, qemu } from './counter.ts';
+import { directory, qemu } from './counter.ts';
 
 const NOBODY = 65_534;
 const SMALL = ['-machine', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
-const COUNTING = [...SMALL, '-bios', join(folder, 'counter.bin')];
+const COUNTING = [...SMALL, '-bios', join(directory, 'counter.bin')];
 
 let cluster: SeparateCluster;
 before(async () => {
@@ -29,8 +29,8 @@ after(() => cluster.stop());
 const on = (host: string) => cluster.clients.get(host) ?? assert.fail(host);
 
 function pidOf(host: string, vm: string): Promise<number> {
-  const look = async () => (await on(host).guests()).find(({ name }) => name === vm)?.pid;
-  return until(look, `${host} manages ${vm}`);
+  const poll = async () => (await on(host).guests()).find(({ name }) => name === vm)?.pid;
+  return until(poll, `${host} manages ${vm}`);
 }
 
 function migrate(from: string, vm: string, options: MigrateOptions): Promise<MigrationReceipt> {
@@ -62,7 +62,7 @@ async function logsOn(log: string): Promise<void> {
 }
 
 test('a QEMU started as an unprivileged user keeps that user, its groups and its sandbox on every data path', async () => {
-  const bios = join(folder, 'scribbler.bin');
+  const bios = join(directory, 'scribbler.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
   // The capability only lets this QEMU read its own program, which may lie in root's home.
   const setpriv = [

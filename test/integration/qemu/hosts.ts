@@ -104,27 +104,29 @@ export function startByHand(
  * Starts a migration that lasts until the link's bandwidth limit is lifted. Resolves once pages are
  * being sent.
  */
-export async function endlessMove(a: AdminClient): Promise<{ moving: Promise<MigrationReceipt> }> {
+export async function startEndlessMigration(
+  a: AdminClient,
+): Promise<{ migration: Promise<MigrationReceipt> }> {
   await a.setMaxBandwidth('b', 100_000);
   let isUnderWay = false;
-  const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
+  const migration = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, ({ wireBytes }) => {
     isUnderWay ||= wireBytes > 0;
   });
-  moving.catch(() => {});
+  migration.catch(() => {});
   await until(() => isUnderWay, 'pages go');
-  return { moving };
+  return { migration };
 }
 
 /** The pids of a host's live QEMU processes. */
 export function processesOf(cluster: DemoCluster, host: number): readonly number[] {
   const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
-  return qemuFolders(cluster, host).flatMap((name) =>
+  return qemuDirectories(cluster, host).flatMap((name) =>
     processesWith(qmpArgument(join(guests, name))),
   );
 }
 
 /** The guest directories on a host, whether or not their QEMU is running. */
-export function qemuFolders(cluster: DemoCluster, host: number): readonly string[] {
+export function qemuDirectories(cluster: DemoCluster, host: number): readonly string[] {
   const guests = join(cluster.dataDirs[host] ?? '', 'qemu-guests');
   if (!existsSync(guests)) return [];
   return readdirSync(guests);

@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import {
   countsOn,
-  endlessMove,
-  folder,
+  directory,
   type Hosts,
   LOUD,
   PAGES,
   start,
+  startEndlessMigration,
   withHosts,
 } from './hosts.ts';
 
@@ -19,7 +19,7 @@ const NODES = [0, 1].flatMap((node) => [
   ...['-numa', `node,nodeid=${node},memdev=node${node}`],
 ]);
 // Compressible pages, which QEMU sends after the random ones.
-const TEXT = join(folder, 'text.bin');
+const TEXT = join(directory, 'text.bin');
 writeFileSync(TEXT, Buffer.alloc(2 ** 23, 'some text'));
 const LATER = ['-device', `loader,file=${TEXT},addr=0x30000000,force-raw=on`];
 const BACKEND = LOUD.findIndex((arg) => arg.startsWith('memory-backend-memfd'));
@@ -41,10 +41,10 @@ async function thereAndBack(hosts: Hosts): Promise<void> {
     await countsOn(watch, 10);
   }
 
-  const { moving } = await endlessMove(a);
+  const { migration } = await startEndlessMigration(a);
   await a.setLinkMode('b', 'internet');
   await a.setMaxBandwidth('b', 0);
-  const receipt = await moving;
+  const receipt = await migration;
   assert.doesNotMatch(receipt.memoryReason ?? '', /started over/);
   assert.equal(receipt.verified, true);
   assert.ok(receipt.compressedPages + receipt.deltaPages + receipt.duplicatePages > 0);

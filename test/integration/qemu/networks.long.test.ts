@@ -41,7 +41,7 @@ const nic = (id: string, more = ''): readonly string[] => [
   `virtio-net-pci,netdev=${id},romfile=${more}`,
 ];
 
-function move(vm: string, from: string, to: string): Promise<MigrationReceipt> {
+function migrate(vm: string, from: string, to: string): Promise<MigrationReceipt> {
   return clientOf(cluster, from)
     .migrate(vm, { to }, () => {})
     .finally(() => settled(cluster));
@@ -109,10 +109,10 @@ async function stop(vm: string, host: string): Promise<void> {
   await untilEqual(() => connections(host), [], `the taps of ${vm} are gone`);
 }
 
-function heardOn(host: string): Promise<unknown> {
-  const isHeard = (): boolean =>
+function untilBridgeLearnsMac(host: string): Promise<unknown> {
+  const isMacLearned = (): boolean =>
     execFileSync('bridge', ['fdb', 'show', 'dev', cluster.host(host).port]).includes(MAC);
-  return until(isHeard, `the switch hears the VM on the port of ${host}`);
+  return until(isMacLearned, `the switch hears the VM on the port of ${host}`);
 }
 
 test('NICs in every option syntax migrate there and back, each keeping its tap and bridge port settings', async () => {
@@ -148,17 +148,17 @@ test('NICs in every option syntax migrate there and back, each keeping its tap a
     before.length,
     'a dry run leaves no interface',
   );
-  await assert.rejects(move('cards', 'a', 'c'), /br0, which the destination does not allow/);
+  await assert.rejects(migrate('cards', 'a', 'c'), /br0, which the destination does not allow/);
   for (const [from, to] of [
     ['a', 'b'],
     ['b', 'a'],
   ] as const) {
-    await move('cards', from, to);
+    await migrate('cards', from, to);
     assert.deepEqual(await connections(to), wanted);
     assert.deepEqual(await bridgeOf('b'), bridge);
     const entries = () => cluster.host(to).run('bridge', 'fdb', 'show', 'dev', 'plugged');
     await until(async () => /00:65 .*static/.test(await entries()), 'the static entry arrives');
-    await heardOn(to);
+    await untilBridgeLearnsMac(to);
     await untilEqual(() => connections(from), [], 'the taps left with the VM');
   }
   await stop('cards', 'a');
@@ -179,7 +179,7 @@ test("a destination's macvtap stays down until the cutover, survives agent resta
   assert.deepEqual(await connections('b'), ['br0 vepa 9000 down 1']);
   await a.cutover(migrationId, () => {});
   await untilEqual(() => connections('b'), ['br0 vepa 9000 up 1'], 'the macvtap is up');
-  await heardOn('b');
+  await untilBridgeLearnsMac('b');
   await untilEqual(() => connections('a'), [], "the source's macvtap is gone");
 
   await settled(cluster);
@@ -215,16 +215,16 @@ test('routes and qdiscs on a tap cause a refusal that names them, unless the des
   const a = cluster.host('a');
   const { address } = (await taps('a'))[0] ?? {};
   await a.run('tc', 'qdisc', 'add', 'dev', 'routed0', 'ingress');
-  await assert.rejects(move('routed', 'a', 'b'), /has route 10.78.0.9, tc qdisc ingress, which/);
+  await assert.rejects(migrate('routed', 'a', 'b'), /has route 10.78.0.9, tc qdisc ingress, which/);
   await a.run('tc', 'qdisc', 'del', 'dev', 'routed0', 'ingress');
   a.ip('route add 10.78.0.66 dev routed0');
-  await assert.rejects(move('routed', 'a', 'c'), /network hook: .*not that address/);
+  await assert.rejects(migrate('routed', 'a', 'c'), /network hook: .*not that address/);
   a.ip('route del 10.78.0.66 dev routed0');
 
   const log = join(cluster.shared, 'hook.log');
   writeFileSync(log, '');
   await clientOf(cluster, 'a').checkMove('routed', { to: 'c' });
-  await move('routed', 'a', 'c');
+  await migrate('routed', 'a', 'c');
   const route = () => cluster.host('c').run('ip', 'route', 'show', '10.78.0.9');
   await until(async () => (await route()).includes('routed0'), 'the hook has added the route');
   assert.equal((await taps('c'))[0]?.address, address, "the guest's gateway keeps its address");
@@ -239,7 +239,7 @@ test('routes and qdiscs on a tap cause a refusal that names them, unless the des
 test("a network hook that fails when the VM arrives causes a warning in the migration's receipt", async () => {
   const routed = script('unlucky', 'ip link set $1 up; ip route add 10.78.0.7 dev $1');
   await adopt('unlucky', ['-netdev', `tap,id=n,${routed}`, ...nic('n')]);
-  const { warnings } = await move('unlucky', 'a', 'c');
+  const { warnings } = await migrate('unlucky', 'a', 'c');
   assert.match(String(warnings), /network is incomplete: .* arrived .*no router/);
   await stop('unlucky', 'c');
 });
@@ -252,7 +252,7 @@ test('a tap that the operator has created on both hosts is used without a hook, 
   }
   await define('own', ['-netdev', 'tap,id=n,ifname=own,script=no', ...nic('n')]);
   await clientOf(cluster, 'a').startVm('own', 'a');
-  await move('own', 'a', 'b');
+  await migrate('own', 'a', 'b');
   assert.ok((await taps('b'))[0]?.flags.includes('LOWER_UP'));
   await clientOf(cluster, 'b').stopVm('own', true);
   for (const host of ['a', 'b']) cluster.host(host).ip('link delete own');

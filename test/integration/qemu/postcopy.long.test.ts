@@ -23,7 +23,7 @@ interface Hosts {
   /** The failure comes once, when `witness` reaches the step. The default witness is the source. */
   fail(
     point: Pick<FailPoint, 'step' | 'action' | 'delayMs' | 'pid'>,
-    witness?: string,
+    failPointHost?: string,
   ): () => boolean;
 }
 
@@ -49,8 +49,8 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
     assert.ok(a !== undefined && b !== undefined);
     await a.startGuest('qemu', GUEST, { args: busy.args });
     await watch.ready();
-    const fail: Hosts['fail'] = (point, witness = 'a') => {
-      const path = failPoint(directory, witness);
+    const fail: Hosts['fail'] = (point, failPointHost = 'a') => {
+      const path = failPoint(directory, failPointHost);
       armFailPoint(path, { ...point, skip: 0 });
       return () => !isArmed(path);
     };

@@ -5,14 +5,14 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { until } from '../../util/until.ts';
-import { endlessMove, LOUD, PAGES, processesOf, start, withHosts } from './hosts.ts';
+import { LOUD, PAGES, processesOf, start, startEndlessMigration, withHosts } from './hosts.ts';
 
 test('pages punched after, while and before they are sent all arrive as zeros', () =>
   withHosts(async (hosts) => {
     const { a, cluster } = hosts;
     await start(hosts, LOUD);
     const [ram] = sharedFiles((await a.guests())[0]?.pid ?? 0);
-    const { moving } = await endlessMove(a);
+    const { migration } = await startEndlessMigration(a);
     await a.setMaxBandwidth('b', 400_000);
     const isWritten = (): boolean =>
       sharedFiles(processesOf(cluster, 1)[0] ?? 0).some(
@@ -21,6 +21,6 @@ test('pages punched after, while and before they are sent all arrive as zeros', 
     await until(isWritten, 'some of the noise has landed');
     execFileSync('fallocate', ['--punch-hole', '-o', '16M', '-l', '16M', ram?.path ?? '']);
     await a.setMaxBandwidth('b', 0);
-    const { memory, comparedPages, differentPages } = await moving;
+    const { memory, comparedPages, differentPages } = await migration;
     assert.deepEqual([memory, comparedPages, differentPages], ['direct', PAGES, 0]);
   }));

@@ -25,9 +25,9 @@ import { until } from '../../util/until.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-operators-'));
-writeFileSync(join(folder, 'disk.raw'), '');
-truncateSync(join(folder, 'disk.raw'), 2 ** 20);
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-operators-'));
+writeFileSync(join(directory, 'disk.raw'), '');
+truncateSync(join(directory, 'disk.raw'), 2 ** 20);
 
 /** All other paths are relative to the directory in which QEMU was started. */
 const argumentsWith = (disk: string): readonly string[] => [
@@ -60,12 +60,12 @@ before(async () => {
 
 after(async () => {
   await cluster.stop();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 async function startVm(disk: string): Promise<void> {
-  const inFolder = ['--chdir', folder, `PWD=${folder}`, binary, ...args];
-  const onHost = cluster.host('a').qemu({ binary: 'env', args: inFolder, env });
+  const chdirArgs = ['--chdir', directory, `PWD=${directory}`, binary, ...args];
+  const onHost = cluster.host('a').qemu({ binary: 'env', args: chdirArgs, env });
   const qemu = spawn(onHost.binary, [...onHost.args, ...argumentsWith(disk)], { stdio: 'ignore' });
   await new Promise((resolve) => qemu.once('exit', resolve));
 }
@@ -79,21 +79,21 @@ async function statusBy(path: string): Promise<string> {
 
 test('a disk with a relative path that QEMU could not reopen at the handover is refused, and the error names it', async () => {
   await startVm('disk.raw');
-  const guest = { qmpPath: join(folder, 'agent.qmp'), sharedDisks: ['disk.raw'] };
+  const guest = { qmpPath: join(directory, 'agent.qmp'), sharedDisks: ['disk.raw'] };
   await a.startGuest('qemu', 'back', guest);
-  const move = a.migrate('back', { to: 'b' }, () => {});
-  await assert.rejects(move, { code: 'ERR_DWCP_UNSUPPORTED', message: /disk\.raw/ });
-  process.kill(Number(readFileSync(join(folder, 'vm.pid'), 'utf8')), 'SIGKILL');
+  const migration = a.migrate('back', { to: 'b' }, () => {});
+  await assert.rejects(migration, { code: 'ERR_DWCP_UNSUPPORTED', message: /disk\.raw/ });
+  process.kill(Number(readFileSync(join(directory, 'vm.pid'), 'utf8')), 'SIGKILL');
   await until(async () => (await a.status()).owners.length === 0, 'it has ended');
 });
 
 test('adopting a VM again can declare a shared disk that the first adoption omitted', async () => {
-  await startVm(join(folder, 'disk.raw'));
-  const guest = { qmpPath: join(folder, 'agent.qmp') };
+  await startVm(join(directory, 'disk.raw'));
+  const guest = { qmpPath: join(directory, 'agent.qmp') };
   await a.startGuest('qemu', 'vm', guest);
   const options = { to: 'b', disks: 'copy' } as const;
   assert.equal((await a.checkMove('vm', options)).disks.length, 1);
-  const other = { qmpPath: join(folder, 'none.qmp') };
+  const other = { qmpPath: join(directory, 'none.qmp') };
   await assert.rejects(a.startGuest('qemu', 'vm', other), { code: 'ERR_DWCP_GUEST_STATE' });
   const again = await a.startGuest('qemu', 'vm', { ...guest, sharedDisks: ['disk.raw'] });
   assert.equal(again.name, 'vm');
@@ -102,7 +102,7 @@ test('adopting a VM again can declare a shared disk that the first adoption omit
 
 test("after a migration, the operator's monitor socket keeps its path and the VM keeps its shutdown action", async () => {
   const [guest] = await b.guests();
-  const own = join(folder, 'own.qmp');
+  const own = join(directory, 'own.qmp');
   assert.equal(await statusBy(own), 'running');
   const listeners = await cluster.host('b').run('ss', '--unix', '--listening', '--processes');
   assert.match(listeners, new RegExp(`${realpathSync(own)} .*pid=${guest?.pid},`));
@@ -118,11 +118,11 @@ test('a VM released from management keeps running through an agent restart, and 
   await cluster.crash('b');
   await cluster.restart('b');
   await ready(cluster);
-  assert.equal(await statusBy(join(folder, 'own.qmp')), 'running');
+  assert.equal(await statusBy(join(directory, 'own.qmp')), 'running');
   const arg = commandLine(pid).find((each) => each.includes('/qmp,server=on')) ?? '';
   const qmpPath = /^unix:([^,]+)/.exec(arg)?.[1] ?? '';
-  await b.startGuest('qemu', 'vm', { qmpPath, sharedDisks: [join(folder, 'disk.raw')] });
+  await b.startGuest('qemu', 'vm', { qmpPath, sharedDisks: [join(directory, 'disk.raw')] });
   await b.migrate('vm', { to: 'a' }, () => {});
   assert.equal((await a.guests())[0]?.state, 'running');
-  assert.equal(await statusBy(join(folder, 'own.qmp')), 'running');
+  assert.equal(await statusBy(join(directory, 'own.qmp')), 'running');
 });

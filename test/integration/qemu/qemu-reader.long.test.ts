@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { isAlive } from '../../../src/hypervisors/process-fence.ts';
+import { isAlive } from '../../../src/hypervisors/process-control.ts';
 import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
@@ -22,12 +22,12 @@ import { readerDisk } from './reader-disk.ts';
 const MEMORY_BYTES = 192 * 2 ** 20;
 const PAGES = MEMORY_BYTES / 4096;
 /** Fifty moves take two minutes, so CI asks for them in its last stage. */
-const MOVES = Number(process.env['DWCP_READER_MOVES'] ?? 6);
+const MIGRATION_COUNT = Number(process.env['DWCP_READER_MOVES'] ?? 6);
 const ACCEL = process.env['DWCP_READER_ACCEL'];
 const TRACKINGS = 1_000;
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 async function reader() {
   const { qemu, args } = await linuxMachine('reader', MEMORY_BYTES, '');
@@ -37,9 +37,9 @@ async function reader() {
   };
 }
 
-test(`a VM that constantly reads its disk with direct I/O migrates ${MOVES} times, and no page differs`, async () => {
+test(`a VM that constantly reads its disk with direct I/O migrates ${MIGRATION_COUNT} times, and no page differs`, async () => {
   const { qemu, args } = await reader();
-  const disk = readerDisk(join(folder, 'moved.raw'));
+  const disk = readerDisk(join(directory, 'moved.raw'));
   const cluster = await startSeparateCluster({
     settings: { qemu, link: { mode: 'datacenter' } },
   });
@@ -49,15 +49,15 @@ test(`a VM that constantly reads its disk with direct I/O migrates ${MOVES} time
     assert.ok(a !== undefined && b !== undefined);
     await a.startGuest('qemu', 'vm', { args: [...args, ...disk] });
     await watch.ready();
-    for (let move = 0; move < MOVES; move += 1) {
+    for (let migrationIndex = 0; migrationIndex < MIGRATION_COUNT; migrationIndex += 1) {
       // On a busy machine, the emulated guest dirties too much memory for a shorter downtime.
-      const terms = { to: move % 2 === 0 ? 'b' : 'a', maxDowntimeMs: 3_000 };
-      const from = move % 2 === 0 ? a : b;
-      const receipt: MigrationReceipt = await from.migrate('vm', terms, () => {});
+      const options = { to: migrationIndex % 2 === 0 ? 'b' : 'a', maxDowntimeMs: 3_000 };
+      const from = migrationIndex % 2 === 0 ? a : b;
+      const receipt: MigrationReceipt = await from.migrate('vm', options, () => {});
       assert.equal(receipt.memory, 'direct', receipt.memoryReason ?? '');
       assert.deepEqual([receipt.comparedPages, receipt.differentPages], [PAGES, 0]);
       watch.report();
-      assert.equal(watch.fault, null, `after move ${move + 1}`);
+      assert.equal(watch.fault, null, `after move ${migrationIndex + 1}`);
     }
   } finally {
     watch.close();
@@ -67,11 +67,11 @@ test(`a VM that constantly reads its disk with direct I/O migrates ${MOVES} time
 
 test(`a QEMU with an iothread and a busy disk survives starting and stopping write tracking ${TRACKINGS} times`, async () => {
   const { qemu, args } = await reader();
-  const ram = new OwnRam([...args, ...readerDisk(join(folder, 'tracked.raw'))]);
-  const runDirectory = join(folder, 'qemu-guests', 'vm');
+  const ram = new OwnRam([...args, ...readerDisk(join(directory, 'tracked.raw'))]);
+  const runDirectory = join(directory, 'qemu-guests', 'vm');
   const running = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors);
   ram.close();
-  const watch = new TickWatch([folder]);
+  const watch = new TickWatch([directory]);
   try {
     await watch.ready();
     const qmp = await openQmp({ path: running.qmpPath, onEvent: () => {}, onClose: () => {} });

@@ -19,13 +19,13 @@ import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
 
 const found = execFileSync('node', ['scripts/qemu.mjs'], { encoding: 'utf8', timeout: 300_000 });
 const { binary, args, env } = JSON.parse(found) as QemuBinary;
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-states-'));
-const firmware = join(folder, 'counter.bin');
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-states-'));
+const firmware = join(directory, 'counter.bin');
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 /** Incompressible data, so that a slow migration takes a while. */
-const noise = join(folder, 'noise.bin');
+const noise = join(directory, 'noise.bin');
 writeFileSync(noise, randomBytes(8 * 2 ** 20));
-const disk = join(folder, 'disk.raw');
+const disk = join(directory, 'disk.raw');
 writeFileSync(disk, '');
 truncateSync(disk, 2 ** 20);
 
@@ -56,7 +56,7 @@ before(async () => {
 
 after(async () => {
   await cluster.stop();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 });
 
 /**
@@ -118,7 +118,7 @@ test('a VM that is paused or was started with -S stays so through migrations, un
 });
 
 test("a dry run reports a migration's size and duration, or why it would be refused, and leaves nothing behind", async () => {
-  const rom = join(folder, 'rom.bin');
+  const rom = join(directory, 'rom.bin');
   writeFileSync(rom, randomBytes(4096));
   const loader = ['-device', `loader,file=${rom},addr=0x2000000,force-raw=on`];
   await a.startGuest('qemu', 'dry', { args: [...GUEST, ...loader] });

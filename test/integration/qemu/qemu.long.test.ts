@@ -8,7 +8,7 @@ import {
   COUNTER,
   countsOn,
   type DataPathName,
-  folder,
+  directory,
   GUEST,
   type Hosts,
   MACHINE,
@@ -24,10 +24,14 @@ import {
 
 for (const { dataPath, mode } of WAYS) {
   test(`a QEMU VM migrates there (${dataPath}) and back in ${mode} mode, every page is verified, and its counter never skips`, () =>
-    withHosts((hosts) => movesThereAndBack(hosts, dataPath, mode), mode));
+    withHosts((hosts) => assertRoundTripMigration(hosts, dataPath, mode), mode));
 }
 
-async function movesThereAndBack(hosts: Hosts, dataPath: DataPathName, mode: Mode): Promise<void> {
+async function assertRoundTripMigration(
+  hosts: Hosts,
+  dataPath: DataPathName,
+  mode: Mode,
+): Promise<void> {
   const { a, b, watch } = hosts;
   await start(hosts, GUEST, dataPath);
   for (const [from, to, name, by] of [
@@ -64,7 +68,7 @@ test('RAM that the guest never touched is not allocated at the destination, but 
 
 test('a VM that dirties memory faster than the link can send it is throttled on the direct path', () =>
   withHosts(async ({ a }) => {
-    const bios = join(folder, 'scribbler.bin');
+    const bios = join(directory, 'scribbler.bin');
     execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
     await a.startGuest('qemu', 'vm', { args: [...GUEST, '-bios', bios] });
     const limits = { maxDowntimeMs: 1, maxDowntimeCeilingMs: 60_000, maxBandwidth: 2 ** 20 };
@@ -100,12 +104,12 @@ test('a stream forwarded unchanged is verified before the resume if that fits th
       [hosts.a, 'b', 5_000, true],
       [hosts.b, 'a', 250, false],
     ] as const) {
-      const said: string[] = [];
+      const reports: string[] = [];
       const receipt = await from.migrate('vm', { to, maxDowntimeMs }, (now) =>
-        said.push(now.reason),
+        reports.push(now.reason),
       );
       assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
-      assert.equal(said.includes('verifying memory before the VM resumes'), isBefore);
+      assert.equal(reports.includes('verifying memory before the VM resumes'), isBefore);
       await countsOn(hosts.watch, 10);
     }
   }));
@@ -134,10 +138,10 @@ test('a VM with an undeclared local disk or with RAM that cannot be verified is 
       args: [...machine, ...halves, ...COUNTER, ...drive, ...device],
     });
     await watch.ready();
-    const move = (verify: 'after' | 'off') =>
+    const migrate = (verify: 'after' | 'off') =>
       a.migrate('vm', { to: 'b', verify, allowPostcopy: true }, () => {});
-    await assert.rejects(move('after'), { code: 'ERR_DWCP_UNSUPPORTED' });
-    await assert.rejects(move('off'), { code: 'ERR_DWCP_LOCAL_DISK' });
+    await assert.rejects(migrate('after'), { code: 'ERR_DWCP_UNSUPPORTED' });
+    await assert.rejects(migrate('off'), { code: 'ERR_DWCP_LOCAL_DISK' });
     await countsOn(watch, 10);
     assert.deepEqual([await states(a), await states(b)], [['running'], []]);
   }));

@@ -14,11 +14,11 @@ import { HUGETLBFS } from '../../../src/hypervisors/vmm/ram-arguments.ts';
 import { until } from '../../util/until.ts';
 import {
   countsOn,
-  endlessMove,
   type Hosts,
   LOUD,
   PAGES,
   start,
+  startEndlessMigration,
   states,
   withHosts,
 } from './hosts.ts';
@@ -34,21 +34,21 @@ function backedBy(backend: string): readonly string[] {
 }
 
 function smallTmpfs(t: TestContext, sizeBytes: number): string {
-  const folder = mkdtempSync(join(tmpdir(), 'dwcp-small-'));
-  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${sizeBytes}`, 'tmpfs', folder]);
+  const directory = mkdtempSync(join(tmpdir(), 'dwcp-small-'));
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${sizeBytes}`, 'tmpfs', directory]);
   t.after(() => {
-    execFileSync('umount', ['--lazy', folder]);
-    rmSync(folder, { recursive: true });
+    execFileSync('umount', ['--lazy', directory]);
+    rmSync(directory, { recursive: true });
   });
-  return folder;
+  return directory;
 }
 
 /** Resolves with the guest's process at the destination. */
 async function arrives(
   { a, b, watch }: Hosts,
-  moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, () => {}),
+  migration = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000, verify: 'strict' }, () => {}),
 ): Promise<number> {
-  const { memory, memoryReason, comparedPages, differentPages } = await moving;
+  const { memory, memoryReason, comparedPages, differentPages } = await migration;
   assert.deepEqual([memory, memoryReason], ['direct', null]);
   assert.deepEqual([comparedPages, differentPages], [PAGES, 0]);
   await countsOn(watch, 10);
@@ -66,8 +66,8 @@ test('a VM with two NUMA nodes takes the direct path, and both nodes are preallo
     ]);
     const machine = ['-machine', 'q35,accel=tcg', '-m', '64M', '-nodefaults'];
     await start(hosts, [...machine, ...nodes, ...LOUD.slice(LOUD.indexOf('-display'))]);
-    const moving = hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
-    const pid = await arrives(hosts, moving);
+    const migration = hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+    const pid = await arrives(hosts, migration);
     assert.deepEqual([sharedFiles(pid).length, filledBytes(pid)], [2, 64 * MIB]);
   }));
 
@@ -113,10 +113,10 @@ test("replacing the file at a RAM file's path, before and during a migration, do
     };
     await start(hosts, backedBy(`memory-backend-file,mem-path=${file}`));
     replace();
-    const { moving } = await endlessMove(hosts.a);
+    const { migration } = await startEndlessMigration(hosts.a);
     replace();
     await hosts.a.setMaxBandwidth('b', 0);
-    await arrives(hosts, moving);
+    await arrives(hosts, migration);
   }));
 
 test(
@@ -124,9 +124,9 @@ test(
   { skip: needsRoot },
   (t) =>
     withHosts(async (hosts) => {
-      const folder = smallTmpfs(t, 96 * MIB);
-      await start(hosts, backedBy(`memory-backend-file,mem-path=${folder}`));
-      const isEmpty = (): boolean => statfsSync(folder).bfree === statfsSync(folder).blocks;
+      const directory = smallTmpfs(t, 96 * MIB);
+      await start(hosts, backedBy(`memory-backend-file,mem-path=${directory}`));
+      const isEmpty = (): boolean => statfsSync(directory).bfree === statfsSync(directory).blocks;
       assert.ok(!isEmpty());
       await arrives(hosts);
       await until(isEmpty, 'the file is gone');
@@ -135,11 +135,11 @@ test(
 
 test('a VM migrates away from a source whose RAM tmpfs is full', { skip: needsRoot }, (t) =>
   withHosts(async (hosts) => {
-    const folder = smallTmpfs(t, 32 * MIB);
-    await start(hosts, backedBy(`memory-backend-file,mem-path=${join(folder, 'ram')}`));
+    const directory = smallTmpfs(t, 32 * MIB);
+    await start(hosts, backedBy(`memory-backend-file,mem-path=${join(directory, 'ram')}`));
     // The counter touches no new page after its first count.
     await countsOn(hosts.watch, 2);
-    assert.throws(() => writeFileSync(join(folder, 'rest'), Buffer.alloc(32 * MIB)), /ENOSPC/);
+    assert.throws(() => writeFileSync(join(directory, 'rest'), Buffer.alloc(32 * MIB)), /ENOSPC/);
     await arrives(hosts);
   }),
 );
@@ -155,8 +155,8 @@ test(
       const spare = ['-object', `${backend},id=spare,size=1M,share=on`];
       await start(hosts, [...backedBy(backend), ...spare]);
       await countsOn(watch, 2);
-      const moving = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
-      await assert.rejects(moving, /destination QEMU was truncated, or its file system is full/);
+      const migration = a.migrate('vm', { to: 'b', maxDowntimeMs: 5_000 }, () => {});
+      await assert.rejects(migration, /destination QEMU was truncated, or its file system is full/);
       await countsOn(watch, 10);
       const isHome = async () => `${await states(a)}/${await states(b)}` === 'running/';
       await until(isHome, 'only the source lists the guest');

@@ -19,8 +19,8 @@ test('the destination reads pages that match a shared disk from that disk instea
       [a, 'b', 'stream'],
       [b, 'a', 'direct'],
     ] as const) {
-      const wishes = { to, maxBandwidth: MIB / 2, maxDowntimeMs: 5_000 };
-      const receipt = await from.migrate('vm', wishes, () => {});
+      const options = { to, maxBandwidth: MIB / 2, maxDowntimeMs: 5_000 };
+      const receipt = await from.migrate('vm', options, () => {});
       const { memory, verified, indexedBytes, referencedBytes, duplicatePages, wireBytes } =
         receipt;
       assert.deepEqual([memory, verified, indexedBytes], [dataPath, true, 16 * MIB]);
@@ -40,8 +40,8 @@ test('with migrations.diskReferences off, no disk is indexed and all pages cross
   t.after(() => cluster.stop());
   const a = cluster.clients.get('a') ?? assert.fail();
   await a.startGuest('qemu', 'vm', { args: WITH_CACHED_DISK, sharedDisks });
-  const wishes = { to: 'b', maxBandwidth: 8 * MIB, maxDowntimeMs: 5_000 };
-  const { verified, indexedBytes, wireBytes } = await a.migrate('vm', wishes, () => {});
+  const options = { to: 'b', maxBandwidth: 8 * MIB, maxDowntimeMs: 5_000 };
+  const { verified, indexedBytes, wireBytes } = await a.migrate('vm', options, () => {});
   assert.deepEqual([verified, indexedBytes], [true, 0]);
   assert.ok(wireBytes > 16 * MIB);
 });

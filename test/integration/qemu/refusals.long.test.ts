@@ -21,7 +21,7 @@ import { ready } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
-import { folder, GUEST, qemu, qemuFolders } from './hosts.ts';
+import { directory, GUEST, qemu, qemuDirectories } from './hosts.ts';
 
 /** Host b stands in for an older processor. */
 const LESSER = ['erms=off', 'adx=off', 'family=6', 'stepping=7'].flatMap((set) => [
@@ -72,7 +72,7 @@ async function isRefused(options: MigrateOptions, code: string, message: RegExp)
 
 /** The helper QEMU for a qcow2 image exits in the background, after the reply. */
 function isCleanedUp(host: Host): Promise<unknown> {
-  const isEmpty = () => qemuFolders(cluster, HOSTS.indexOf(host)).length === 0;
+  const isEmpty = () => qemuDirectories(cluster, HOSTS.indexOf(host)).length === 0;
   return until(isEmpty, `${host} has no QEMU left`);
 }
 
@@ -92,9 +92,9 @@ async function cpuOn(host: Host): Promise<readonly unknown[]> {
 
 test('a migration to a host that lacks CPU features is refused with their names, and an evacuation plan avoids that host', async () => {
   await start('a', ['-cpu', 'max']);
-  const { moves } = await client('c').proposePlan({ type: 'evacuate', subject: 'a' });
+  const { moves: migrations } = await client('c').proposePlan({ type: 'evacuate', subject: 'a' });
   assert.deepEqual(
-    moves.map(({ to }) => to),
+    migrations.map(({ to }) => to),
     ['c'],
   );
   assert.equal(await refusalsOf('b'), 'machine: that host lacks the CPU features adx, erms');
@@ -123,13 +123,16 @@ test("a hot-plugged device that blocks QEMU's migration is named in the refusal 
   await tell(dirOf('a'), 'device_add', { driver: 'nvme', id: 'fast', serial: '1', bus: 'p0' });
   await isRefused({ to: 'c' }, 'ERR_DWCP_UNSUPPORTED', /QEMU cannot migrate .*nvme/);
   await until(async () => /^state: .*nvme/.test(await refusalsOf('c')), 'placement knows');
-  const { moves, stays } = await client('c').proposePlan({ type: 'evacuate', subject: 'a' });
-  assert.deepEqual([moves, stays.map(({ conflict }) => conflict)], [[], [['state']]]);
+  const { moves: migrations, stays } = await client('c').proposePlan({
+    type: 'evacuate',
+    subject: 'a',
+  });
+  assert.deepEqual([migrations, stays.map(({ conflict }) => conflict)], [[], [['state']]]);
 });
 
 test("a migration is refused if the destination's firmware has a different size", async () => {
-  const bios = join(folder, 'replaced.bin');
-  copyFileSync(join(folder, 'counter.bin'), bios);
+  const bios = join(directory, 'replaced.bin');
+  copyFileSync(join(directory, 'counter.bin'), bios);
   await start('a', ['-bios', bios]);
   writeFileSync(bios, Buffer.concat([readFileSync(bios), readFileSync(bios)]));
   await isRefused({ to: 'c' }, 'ERR_DWCP_INCOMPATIBLE', /pc\.bios .* bytes at the source/);
@@ -146,11 +149,11 @@ test("a VM whose RAM cannot be verified in QEMU's migration stream is refused if
 });
 
 test('a dry run with copied disks starts a destination QEMU, but creates no disk image', async () => {
-  const [raw, rom] = [join(folder, 'disk.raw'), join(folder, 'rom.bin')];
+  const [raw, rom] = [join(directory, 'disk.raw'), join(directory, 'rom.bin')];
   for (const file of [raw, rom]) writeFileSync(file, 'x');
   truncateSync(raw, MIB);
-  const qcow2 = await makeQcow2(join(folder, 'disk.qcow2'), 2 * MIB, raw);
-  const data = join(folder, 'data.raw');
+  const qcow2 = await makeQcow2(join(directory, 'disk.qcow2'), 2 * MIB, raw);
+  const data = join(directory, 'data.raw');
   copyFileSync(raw, data);
   await start('a', [
     ...['-drive', `id=vda,if=virtio,format=qcow2,file=${qcow2}`],
@@ -161,7 +164,7 @@ test('a dry run with copied disks starts a destination QEMU, but creates no disk
   assert.equal((await client('a').checkMove(vm, options)).disks.length, 2);
   assert.equal(existsSync(join(dirOf('c'), 'disks')), false);
   await isCleanedUp('c');
-  const addr = { type: 'unix', data: { path: join(folder, 'backup') } };
+  const addr = { type: 'unix', data: { path: join(directory, 'backup') } };
   await tell(dirOf('a'), 'nbd-server-start', { addr });
   await isRefused(options, 'ERR_DWCP_QMP', /NBD server already running/);
   await tell(dirOf('a'), 'nbd-server-stop');

@@ -15,7 +15,7 @@ import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { anyError, until } from '../../util/until.ts';
 import { armFailPoint, isArmed } from '../faults/fail-point.ts';
 import { OPERATORS_MONITOR, statusOf, tell } from '../operator.ts';
-import { folder, GUEST, NOISY, qemu, qemuFolders, states } from './hosts.ts';
+import { directory, GUEST, NOISY, qemu, qemuDirectories, states } from './hosts.ts';
 
 type Host = 'a' | 'b';
 
@@ -38,7 +38,7 @@ let cluster: DemoCluster;
 const client = (host: Host): AdminClient => cluster.clients.get(host) ?? assert.fail(host);
 const dirOf = (host: Host): string => cluster.dataDirs[host === 'a' ? 0 : 1] ?? '';
 const failPoint = (directory: string, host: string): string => join(directory, `fail-${host}`);
-const say = (host: Host, line: string): Promise<string> =>
+const runMonitorCommand = (host: Host, line: string): Promise<string> =>
   tell(dirOf(host), 'human-monitor-command', { 'command-line': line });
 
 const migrate = (from: Host, options: MigrateOptions): Promise<MigrationReceipt> =>
@@ -89,7 +89,7 @@ async function comesBack(host: Host, settings: unknown): Promise<void> {
 }
 
 function fileOf(host: Host, name: string): string {
-  const paths = qemuFolders(cluster, host === 'a' ? 0 : 1).map((each) =>
+  const paths = qemuDirectories(cluster, host === 'a' ? 0 : 1).map((each) =>
     join(dirOf(host), 'qemu-guests', each, name),
   );
   return paths.find((path) => existsSync(path)) ?? assert.fail(`no ${name} on ${host}`);
@@ -123,19 +123,19 @@ async function settlesOn(host: Host): Promise<void> {
 /** Takes a snapshot, lets the guest's memory change, and checks that `loadvm` restores it. */
 async function snapshotsWork(host: Host): Promise<void> {
   const memory = async (): Promise<Buffer> => {
-    const filename = join(folder, 'memory');
+    const filename = join(directory, 'memory');
     await tell(dirOf(host), 'pmemsave', { val: 0, size: 4 * MIB, filename });
     return readFileSync(filename);
   };
   await tell(dirOf(host), 'stop');
   const saved = await memory();
-  assert.equal(await say(host, 'savevm s'), '');
+  assert.equal(await runMonitorCommand(host, 'savevm s'), '');
   await tell(dirOf(host), 'cont');
   await until(async () => !saved.equals(await memory()), 'the guest writes');
   await tell(dirOf(host), 'stop');
-  assert.equal(await say(host, 'loadvm s'), '');
+  assert.equal(await runMonitorCommand(host, 'loadvm s'), '');
   assert.ok(saved.equals(await memory()), 'the memory is that of the snapshot');
-  assert.equal(await say(host, 'delvm s'), '');
+  assert.equal(await runMonitorCommand(host, 'delvm s'), '');
   await tell(dirOf(host), 'cont');
 }
 
@@ -143,7 +143,7 @@ async function snapshotsWork(host: Host): Promise<void> {
 const BY_STREAM = { allowPostcopy: true, throttlePercentMax: 50 } as const;
 
 async function withDisk(name: string): Promise<readonly string[]> {
-  const file = await makeQcow2(join(folder, name), 4 * MIB);
+  const file = await makeQcow2(join(directory, name), 4 * MIB);
   return ['-drive', `id=vda,if=virtio,format=qcow2,file=${file}`];
 }
 
@@ -168,7 +168,7 @@ test("a cancelled migration restores QEMU's migration settings, and announces th
     const refused = assert.rejects(migration, { code: 'ERR_DWCP_CANCELLED' });
     await until(() => id !== '', 'pages are sent');
     // A `savevm` during the rounds must store the RAM too.
-    assert.match(await say('a', 'info migrate_capabilities'), /x-ignore-shared: off/);
+    assert.match(await runMonitorCommand('a', 'info migrate_capabilities'), /x-ignore-shared: off/);
     await client('a').cancel(id);
     await refused;
     assert.deepEqual(await settingsOn('a'), settings);
@@ -203,7 +203,7 @@ test('the capabilities that an earlier release left on are turned off after an u
 
 test('VM snapshots work after a migration on the direct path and after one by post-copy', async () => {
   // This guest writes faster than the link below carries.
-  const bios = join(folder, 'scribbler.bin');
+  const bios = join(directory, 'scribbler.bin');
   execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
   await start([...GUEST, '-bios', bios, ...(await withDisk('shared.qcow2'))]);
   const settings = await settingsOn('a');
@@ -231,13 +231,13 @@ test('VM snapshots work after a migration with a local disk, and migrating back 
   await until(isOver, 'the aborted migration has ended on b');
   await migrate('a', { to: 'b', ...options });
   await snapshotsWork('b');
-  await say('b', 'qemu-io vda "write -P 1 1M 64k"');
-  assert.equal(await say('b', 'savevm s'), '');
-  await say('b', 'qemu-io vda "write -P 2 1M 128k"');
-  assert.equal(await say('b', 'loadvm s'), '');
-  await say('b', 'delvm s');
+  await runMonitorCommand('b', 'qemu-io vda "write -P 1 1M 64k"');
+  assert.equal(await runMonitorCommand('b', 'savevm s'), '');
+  await runMonitorCommand('b', 'qemu-io vda "write -P 2 1M 128k"');
+  assert.equal(await runMonitorCommand('b', 'loadvm s'), '');
+  await runMonitorCommand('b', 'delvm s');
   const { disks } = await migrate('b', { to: 'a', ...options, verify: 'off' });
-  const copy = join(folder, 'copy.raw');
+  const copy = join(directory, 'copy.raw');
   await tell(dirOf('a'), 'drive-backup', {
     device: 'vda',
     sync: 'full',

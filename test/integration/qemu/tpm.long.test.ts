@@ -67,7 +67,7 @@ async function adopt(vm: string, directory: string, ...options: string[]): Promi
   await agent('a').startGuest('qemu', vm, { qmpPath });
 }
 
-async function move(vm: string, from: string, to: string): Promise<void> {
+async function migrate(vm: string, from: string, to: string): Promise<void> {
   await settled(cluster);
   await agent(from).migrate(vm, { to }, () => {});
   await settled(cluster);
@@ -91,7 +91,7 @@ for (const [place, parent] of Object.entries({ local, shared })) {
     await adopt(place, directory, '--tpm2');
     await tpm('a', place, TPM2.startup, TPM2.extend, TPM2.defineIndex, TPM2.write('at a'));
     const pcr = await tpm('a', place, TPM2.readPcr);
-    await move(place, 'a', 'b');
+    await migrate(place, 'a', 'b');
     await holds('b', place, 'at a');
     await tpm('b', place, TPM2.write('at b'));
     await until(() => swtpmsOn('a').length === 0, "the source's swtpm ends");
@@ -109,7 +109,7 @@ for (const [place, parent] of Object.entries({ local, shared })) {
       await ready(cluster);
       await agent('b').startGuest('qemu', place, { qmpPath });
     }
-    await move(place, 'b', 'a');
+    await migrate(place, 'b', 'a');
     assert.equal(await tpm('a', place, TPM2.readPcr), pcr);
     await holds('a', place, 'at b');
     await tpm('a', place, TPM2.write('back'));
@@ -128,7 +128,7 @@ test('a TPM 1.2 migrates, and its swtpm exits when QEMU crashes', async () => {
   const pcr = await tpm('a', 'old', TPM12.startup, TPM12.extend, TPM12.readPcr);
   await agent('a').checkMove('old', { to: 'b' });
   assert.ok(!existsSync(cluster.host('b').file('old')));
-  await move('old', 'a', 'b');
+  await migrate('old', 'a', 'b');
   assert.equal(await tpm('b', 'old', TPM12.readPcr), pcr);
   assert.ok(existsSync(cluster.host('b').file('old/tpm-00.permall')));
   process.kill(await pidOf('b', 'old'), 'SIGKILL');
@@ -149,7 +149,7 @@ test('an encrypted TPM state migrates only to an swtpm already started with the 
   const waiting = swtpmsOn('b');
   await agent('a').checkMove('secret', { to: 'b' });
   assert.deepEqual(swtpmsOn('b'), waiting);
-  await move('secret', 'a', 'b');
+  await migrate('secret', 'a', 'b');
   assert.deepEqual(swtpmsOn('b'), waiting);
   await holds('b', 'secret', 'secret');
   await stop('b', 'secret');
@@ -162,10 +162,14 @@ test('a cancelled migration leaves a shared TPM state unchanged', async () => {
   const files = () => [readdirSync(directory), readFileSync(join(directory, 'tpm2-00.permall'))];
   const before = files();
   let held = '';
-  const moving = agent('a').migrate('stays', { to: 'b', hold: true }, ({ hold, migrationId }) => {
-    if (hold?.isHolding) held = migrationId;
-  });
-  const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
+  const migration = agent('a').migrate(
+    'stays',
+    { to: 'b', hold: true },
+    ({ hold, migrationId }) => {
+      if (hold?.isHolding) held = migrationId;
+    },
+  );
+  const cancelled = assert.rejects(migration, { code: 'ERR_DWCP_CANCELLED' });
   await until(() => held !== '' && swtpmsOn('b').length === 1, 'the destination has a swtpm');
   await agent('a').cancel(held);
   await cancelled;
@@ -184,7 +188,7 @@ test('a defined VM gets a new TPM at its first start, and later starts only with
   await ready(cluster);
   await agent('a').startVm('defined');
   await tpm('a', 'defined', TPM2.startup, TPM2.defineIndex, TPM2.write('at a'));
-  await move('defined', 'a', 'b');
+  await migrate('defined', 'a', 'b');
   await tpm('b', 'defined', TPM2.write('at b'));
   await stop('b', 'defined');
   await assert.rejects(agent('a').startVm('defined', 'a'), /last writes in .* on "b"/);

@@ -40,7 +40,7 @@ export interface Lab extends Pick<Machine, 'hardware' | 'bootsMax'> {
   readonly defaultLimitSec: number;
 }
 
-interface Wish {
+interface CommandOptions {
   readonly limitMs: number;
   readonly memoryMib: number;
   readonly exchange: string;
@@ -48,7 +48,7 @@ interface Wish {
 }
 
 /** Our options end where the command begins. */
-function wishOf(lab: Lab, args: readonly string[]): Wish {
+function parseOptions(lab: Lab, args: readonly string[]): CommandOptions {
   let at = 0;
   while (args[at]?.startsWith('--') === true && args[at] !== '--') {
     at += args[at]?.includes('=') === true ? 1 : 2;
@@ -75,11 +75,11 @@ function wishOf(lab: Lab, args: readonly string[]): Wish {
 function machineOf({ guest, hardware, bootsMax }: Lab, memoryMib: number): Machine {
   const script = <T>(...argv: readonly string[]): T => {
     const [path = '', ...args] = argv;
-    const said = execFileSync(process.execPath, [join(checkout, 'scripts', path), ...args], {
+    const output = execFileSync(process.execPath, [join(checkout, 'scripts', path), ...args], {
       encoding: 'utf8',
       stdio: ['ignore', 'pipe', 'inherit'],
     });
-    return JSON.parse(said) as T;
+    return JSON.parse(output) as T;
   };
   const qemu = script<Machine['qemu']>('qemu.mjs');
   const { kernel, initrd } = script<Machine>('guests/linux.mjs', guest);
@@ -87,20 +87,20 @@ function machineOf({ guest, hardware, bootsMax }: Lab, memoryMib: number): Machi
 }
 
 async function run(lab: Lab): Promise<number> {
-  const wish = wishOf(lab, process.argv.slice(2));
-  mkdirSync(wish.exchange, { recursive: true });
+  const options = parseOptions(lab, process.argv.slice(2));
+  mkdirSync(options.exchange, { recursive: true });
   const environment = Object.fromEntries(
     Object.entries(process.env).filter((each): each is [string, string] => each[1] !== undefined),
   );
   // The lab reaches no server, and Node 20 would parse these at the start of every process.
   delete environment['NODE_EXTRA_CA_CERTS'];
-  const guest = runInGuest(machineOf(lab, wish.memoryMib), {
+  const guest = runInGuest(machineOf(lab, options.memoryMib), {
     directory: checkout,
-    exchange: wish.exchange,
-    limitMs: wish.limitMs,
+    exchange: options.exchange,
+    limitMs: options.limitMs,
     setUp: lab.setUp,
-    command: wish.command,
-    environment: { ...environment, ...lab.environment, LAB_EXCHANGE: wish.exchange },
+    command: options.command,
+    environment: { ...environment, ...lab.environment, LAB_EXCHANGE: options.exchange },
     onOutput: (stream, bytes) => process[stream].write(bytes),
   });
   for (const signal of SIGNALS) {

@@ -96,7 +96,7 @@ class Boot {
     this.#limit = setTimeout(() => this.#bootIsLate(), BOOT_LIMIT_MS);
     const [, output, errors, port] = this.#process.stdio as unknown as [null, ...Readable[]];
     for (const each of [output, errors]) {
-      each?.setEncoding('latin1').on('data', (text: string) => this.#heard(text));
+      each?.setEncoding('latin1').on('data', (text: string) => this.#onConsoleOutput(text));
     }
     (port as Duplex).on('error', () => undefined); // The process exits right after.
     (port as Duplex).on('data', (bytes: Uint8Array) => this.#read(bytes));
@@ -139,7 +139,7 @@ class Boot {
     this.kill();
   }
 
-  #heard(text: string): void {
+  #onConsoleOutput(text: string): void {
     this.#console = `${this.#console}${text}`.slice(-CONSOLE_TAIL_CHARS);
   }
 
@@ -156,7 +156,7 @@ class Boot {
     if (frame.kind === 'begun') this.#begin();
     else if (frame.kind === 'ended') this.#endWith(frame.status);
     else if (this.#hasBegun) this.#run.onOutput(frame.kind, frame.bytes);
-    else this.#heard(Buffer.from(frame.bytes).toString('latin1'));
+    else this.#onConsoleOutput(Buffer.from(frame.bytes).toString('latin1'));
   }
 }
 

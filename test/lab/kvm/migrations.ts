@@ -89,7 +89,7 @@ function kvmVcpus(pid: number): number {
   return readFileSync(`/proc/${pid}/maps`, 'utf8').match(/kvm-vcpu:\d+$/gm)?.length ?? 0;
 }
 
-function note(what: string): void {
+function logProgress(what: string): void {
   console.error(`after ${process.uptime().toFixed(0)} s: ${what}`);
 }
 
@@ -107,12 +107,12 @@ async function migrate(
     } catch (error) {
       const isLate = error instanceof DwcpError && /preflight check in time/.test(error.message);
       if (!isLate || attempt === ATTEMPTS_MAX) throw error;
-      note(`${error.message}; trying again`);
+      logProgress(`${error.message}; trying again`);
     }
   }
 }
 
-note('dwcp is loaded');
+logProgress('dwcp is loaded');
 ip(BRIDGE);
 const nodes = await TwoNodes.start({
   directory: mkdtempSync(join(tmpdir(), 'dwcp-kvm-')),
@@ -121,7 +121,7 @@ const nodes = await TwoNodes.start({
   electionMs: 5_000,
 });
 try {
-  note('the nodes have a leader');
+  logProgress('the nodes have a leader');
   await nodes.startVm(machine(plan));
   // dwcp connects the taps of later QEMUs in the same way.
   ip('link set tap0 master lab0 up');
@@ -133,7 +133,7 @@ try {
     await nodes.until('the guest answers a datagram', () => traffic.answered > sent);
   };
   await works();
-  note('Linux runs');
+  logProgress('Linux runs');
   for (const options of plan.migrations) {
     const receipt = await migrate(nodes, options);
     if (receipt.verified === true) await works();

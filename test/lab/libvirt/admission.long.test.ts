@@ -7,7 +7,7 @@ import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 const SECRET = '11111111-2222-4333-8444-555555555555';
 const DISC = '/var/lib/libvirt/images/setup.iso';
 const ignore = (): void => {};
-const card = (type: string, name: string): string =>
+const nic = (type: string, name: string): string =>
   `<interface type='${type}'><source ${type}='${name}'/><model type='e1000'/><rom enabled='no'/></interface>`;
 
 test('a host accepts a domain only once it has every network, secret and file that the domain needs', async (t) => {
@@ -34,7 +34,7 @@ test('a host accepts a domain only once it has every network, secret and file th
         name: 'vm',
         sharedRam: 'file',
         more: "<cpu mode='custom' check='partial'><model>kvm64</model><feature policy='disable' name='vme'/></cpu>",
-        devices: `${card('bridge', 'br7')}${card('network', 'dmz')}
+        devices: `${nic('bridge', 'br7')}${nic('network', 'dmz')}
         <serial type='tcp'><source mode='bind' host='10.99.0.1' service='4555'/></serial>
         <disk type='file' device='cdrom'><source file='${DISC}'/><target dev='hdc'/></disk>
         <disk type='file'><source file='${image}'/><target dev='vdb'/>

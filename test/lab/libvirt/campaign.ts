@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { RelayHost } from '../../../bench/libvirt/relay-host.ts';
 import {
-  type Move,
+  type MigrationResult,
   type RelayLab,
   SMALL_GUEST,
   withRelayLab,
@@ -41,7 +41,11 @@ async function kill(lab: RelayLab, host: RelayHost): Promise<void> {
   await lab.startRelay(host);
 }
 
-async function moveUnderFault(lab: RelayLab, seed: number, withinMs: number): Promise<Move> {
+async function migrateUnderFault(
+  lab: RelayLab,
+  seed: number,
+  withinMs: number,
+): Promise<MigrationResult> {
   const random = randomOf(seed);
   const flags = MODES[random() % MODES.length] ?? [];
   const fault = FAULTS[random() % FAULTS.length] ?? 'cut';
@@ -49,13 +53,13 @@ async function moveUnderFault(lab: RelayLab, seed: number, withinMs: number): Pr
   const victim = fault === 'source' || fault === 'destination' ? lab[fault] : null;
   const strike = (): Promise<void> =>
     victim === null ? cut(lab, fault === 'cut' ? SHORT_CUT_MS : LONG_CUT_MS) : kill(lab, victim);
-  const [move] = await Promise.all([lab.move('sockets', flags), delay(atMs).then(strike)]);
-  const { error, totalMs } = move;
+  const [migration] = await Promise.all([lab.migrate('sockets', flags), delay(atMs).then(strike)]);
+  const { error, totalMs } = migration;
   console.log(JSON.stringify({ seed, flags, fault, atMs, totalMs: Math.round(totalMs), error }));
   // After a long cut libvirt may begin before the link is back, and is refused.
   assert.ok(error === null || fault !== 'cut', 'a short cut ended a move');
   await Promise.all([lab.source.linked(), lab.destination.linked()]);
-  return move;
+  return migration;
 }
 
 const [first = 0, last = first] = (process.argv[2] ?? '1..100').split('..').map(Number);
@@ -63,21 +67,21 @@ assert.ok(first <= last, 'seeds are written as FIRST..LAST');
 await withRelayLab('metro', SMALL_GUEST, async (lab) => {
   await lab.startRelays();
   // The third migration runs with a warm cache, like all later ones.
-  await lab.move('sockets');
-  await lab.move('sockets');
-  const usual = await lab.move('sockets');
+  await lab.migrate('sockets');
+  await lab.migrate('sockets');
+  const usual = await lab.migrate('sockets');
   assert.equal(usual.error, null);
-  let moved = 0;
+  let migratedCount = 0;
   // Time the faults by the fastest migration. A slow first one would place them after later
   // migrations have ended.
   let fastestMs = usual.totalMs;
   for (let seed = first; seed <= last; seed += 1) {
-    const { error, totalMs } = await moveUnderFault(lab, seed, fastestMs);
+    const { error, totalMs } = await migrateUnderFault(lab, seed, fastestMs);
     if (error !== null) continue;
-    moved += 1;
+    migratedCount += 1;
     fastestMs = Math.min(fastestMs, totalMs);
   }
   console.log(
-    `${moved} moved, ${last - first + 1 - moved} stayed: no bad block, the guest in one place each time`,
+    `${migratedCount} moved, ${last - first + 1 - migratedCount} stayed: no bad block, the guest in one place each time`,
   );
 });

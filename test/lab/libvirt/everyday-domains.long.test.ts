@@ -40,13 +40,13 @@ async function withSnapshots(lab: LibvirtCluster): Promise<void> {
   // Compressed, this guest would arrive before its migration is cancelled.
   await lab.client('a').setLinkMode('b', 'datacenter');
   let id = '';
-  const moving = lab
+  const migration = lab
     .client('a')
     .migrate('vm1', { to: 'b', maxBandwidth: 65_536 }, ({ phase, migrationId }) => {
       if (phase === 'precopy') id = migrationId;
     });
-  await Promise.race([until(() => id, 'pages travel'), moving]);
-  await Promise.all([assert.rejects(moving), lab.client('a').cancel(id)]);
+  await Promise.race([until(() => id, 'pages travel'), migration]);
+  await Promise.all([assert.rejects(migration), lab.client('a').cancel(id)]);
   await isListedOn(a);
   await until(async () => (await b.virsh('list', '--all', '--name')) === '', 'b drops its copy');
 

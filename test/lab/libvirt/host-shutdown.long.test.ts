@@ -52,14 +52,14 @@ async function statusShows(host: LabHost, line: RegExp): Promise<void> {
 }
 
 async function followDoctor(host: LabHost, name: string, complaint: RegExp): Promise<void> {
-  const look = async () => {
+  const poll = async () => {
     const { findings }: DoctorReport = JSON.parse(await host.sh('dwcp doctor --json || true'));
     return findings.find((finding) => finding.name === name) ?? assert.fail(`no line "${name}"`);
   };
-  const { value, fix } = await look();
+  const { value, fix } = await poll();
   assert.match(value, complaint);
   await host.sh(fix ?? 'false');
-  assert.equal((await look()).status, 'ok');
+  assert.equal((await poll()).status, 'ok');
 }
 
 test('every kind of VM shuts down cleanly before its host, and a host that announced a reboot is not fenced at once', async () => {

@@ -7,7 +7,7 @@ import type { Fault } from './kills/faults.ts';
 
 const [STREAM, DIRECT] = DOMAINS;
 const atSource = (part: 'agent' | 'libvirtd', step: string): Fault => {
-  return { victim: { side: 'source', part }, witness: 'source', step, delayMs: 0 };
+  return { victim: { side: 'source', part }, failPointSide: 'source', step, delayMs: 0 };
 };
 
 test('domains migrate with their disks while agents and libvirtd are killed', async (t) => {

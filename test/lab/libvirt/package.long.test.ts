@@ -30,8 +30,17 @@ test('the package built from commit 5b17db69 is upgraded host by host while doma
     await lab.startAgents();
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
     const migrate = async (from: string, to: string): Promise<void> => {
-      const said = await lab.dwcp(from, 'migrate', 'web', '--to', to, '--disks', 'auto', '--json');
-      const { receipt } = JSON.parse(said.slice(said.lastIndexOf('\n') + 1));
+      const output = await lab.dwcp(
+        from,
+        'migrate',
+        'web',
+        '--to',
+        to,
+        '--disks',
+        'auto',
+        '--json',
+      );
+      const { receipt } = JSON.parse(output.slice(output.lastIndexOf('\n') + 1));
       assert.equal(receipt.verified, true, receipt.unverifiedReason);
       t.diagnostic(`web, ${from} to ${to}: verified, ${receipt.memory}`);
       await keepsWriting(lab.host(to), WEB);
@@ -136,14 +145,14 @@ async function upgrade(lab: LibvirtCluster, host: LabHost): Promise<string> {
     await host.sh('cat /etc/dwcp/agent.yaml'),
   ];
   const [before, agent] = [await untouched(), await agentPid(host)];
-  const said = await host.install();
+  const output = await host.install();
   await lab.settled();
   assert.deepEqual(await untouched(), before);
   assert.notEqual(await agentPid(host), agent);
   await host.sh(`systemctl is-enabled dwcp
     systemctl is-active dwcp-vms
     mountpoint /var/lib/libvirt/qemu/ram`);
-  return `${host.name}: ${/Unpacking.*/.exec(said)}`;
+  return `${host.name}: ${/Unpacking.*/.exec(output)}`;
 }
 
 function agentPid(host: LabHost): Promise<string> {

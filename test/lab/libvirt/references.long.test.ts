@@ -35,13 +35,13 @@ test("the destination reads a domain's pages that match its shared disk from tha
     ] as const) {
       await lab.settled();
       await lab.client(from).setLinkMode(to, 'internet');
-      const wishes = {
+      const options = {
         to,
         sharedRam: true,
         maxBandwidth: MIB,
         maxDowntimeMs: 5_000,
       };
-      const receipt = await lab.client(from).migrate('vm', wishes, () => {});
+      const receipt = await lab.client(from).migrate('vm', options, () => {});
       const { memory, verified, indexedBytes, referencedBytes, wireBytes } = receipt;
       t.diagnostic(JSON.stringify({ memory, indexedBytes, referencedBytes, wireBytes }));
       assert.deepEqual([memory, verified], [dataPath, true]);

@@ -15,7 +15,7 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
       'the VM migrates with its disk, and the relay acknowledges disk writes early',
       async () => {
         const { relayLog } = lab.source;
-        const { error } = await lab.move('ports');
+        const { error } = await lab.migrate('ports');
         assert.equal(error, null);
         const ended = () => relayLog.filter(({ msg }) => msg === 'a connection ended');
         await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
@@ -36,14 +36,14 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
     await t.test("the migration fails when the source's relay is killed", async () => {
       const { source, destination } = lab;
       const midway = (await lab.linkBytes()) + 2 ** 20;
-      const moving = lab.move('ports', ['--bandwidth', '2']);
+      const migration = lab.migrate('ports', ['--bandwidth', '2']);
       await until(
         async () => (await lab.linkBytes()) > midway,
         'the disk is on its way',
         IN_THE_LAB,
       );
       await source.killRelay();
-      assert.notEqual((await moving).error, null);
+      assert.notEqual((await migration).error, null);
       await lab.startRelay(source);
       await destination.linked();
     });
@@ -53,7 +53,7 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
       async () => {
         const { relayLog } = lab.source;
         assert.equal(
-          (await lab.move('sockets', ['--postcopy', '--postcopy-after-precopy'])).error,
+          (await lab.migrate('sockets', ['--postcopy', '--postcopy-after-precopy'])).error,
           null,
         );
         await until(
@@ -70,7 +70,7 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
         const { relayLog } = lab.source;
         const earlier = relayLog.length;
         for (const host of [lab.source, lab.destination]) await host.relayByDefault();
-        const { error } = await lab.move('configured', [
+        const { error } = await lab.migrate('configured', [
           '--parallel',
           '--copy-storage-synchronous-writes',
         ]);
@@ -99,7 +99,7 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
         const { relayLog } = lab.source;
         const midway = (await lab.linkBytes()) + 2 ** 20;
         // The bandwidth limit keeps the migration from finishing between two polls.
-        const moving = lab.move('ports', ['--bandwidth', '12']);
+        const migration = lab.migrate('ports', ['--bandwidth', '12']);
         await until(
           async () => (await lab.linkBytes()) > midway,
           'the disk is on its way',
@@ -114,7 +114,7 @@ test("migrating a libvirt VM through dwcp's relays", (t) =>
           IN_THE_LAB,
         );
         await lab.stock.heal('a');
-        assert.equal((await moving).error, null);
+        assert.equal((await migration).error, null);
         const ended = () => events().filter((msg) => msg === 'a connection ended');
         await until(() => ended().length === 2, 'disk and memory have ended', IN_THE_LAB);
         assert.equal(

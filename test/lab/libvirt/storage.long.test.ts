@@ -45,14 +45,14 @@ async function launch(plan: DomainPlan, source: string): Promise<void> {
 }
 
 /** The longest time without a disk write, while `move` takes the domain to the host `to`. */
-async function stallMs(name: string, to: string, move: () => Promise<unknown>): Promise<number> {
+async function stallMs(name: string, to: string, migrate: () => Promise<unknown>): Promise<number> {
   let [seen, sinceMs, longestMs] = [0, Date.now(), 0];
   const timer = setInterval(() => {
     const { length } = lab.hosts.map((host) => serialOutput(host, name)).join();
     longestMs = Math.max(longestMs, Date.now() - sinceMs);
     if (length !== seen) [seen, sinceMs] = [length, Date.now()];
   }, 20);
-  await move()
+  await migrate()
     .then(() => lab.countsOn(to, name, 2 * DISK_BLOCKS))
     .finally(() => clearInterval(timer));
   return longestMs;

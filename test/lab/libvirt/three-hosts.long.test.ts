@@ -53,9 +53,9 @@ test('on three hosts, domains are adopted, evacuated, prevented from starting tw
 
     // The agent drops a leftover definition once, and may take this one for that.
     await until(async () => {
-      const said = await a.virsh(`define ${oldCopy}; start full`).then(() => 'started', String);
-      assert.notEqual(said, 'started');
-      return said.includes(`dwcp: "full" is owned by "${home}"`);
+      const output = await a.virsh(`define ${oldCopy}; start full`).then(() => 'started', String);
+      assert.notEqual(output, 'started');
+      return output.includes(`dwcp: "full" is owned by "${home}"`);
     }, 'the hook refuses virsh start');
 
     await lab.host('c').powerOff();

@@ -29,11 +29,11 @@ test('a TPM state is not deleted by a completed, cancelled or refused migration'
       await lab.client('a').setLinkMode('b', 'datacenter');
       let id = '';
       const slow = { to: 'b', maxBandwidth: 65_536 };
-      const moving = lab.client('a').migrate('vm1', slow, ({ phase, migrationId }) => {
+      const migration = lab.client('a').migrate('vm1', slow, ({ phase, migrationId }) => {
         if (phase === 'precopy') id = migrationId;
       });
-      await Promise.race([until(() => id, 'pages travel'), moving]);
-      const cancelled = assert.rejects(moving, { code: 'ERR_DWCP_CANCELLED' });
+      await Promise.race([until(() => id, 'pages travel'), migration]);
+      const cancelled = assert.rejects(migration, { code: 'ERR_DWCP_CANCELLED' });
       await lab.client('a').cancel(id);
       await cancelled;
     });

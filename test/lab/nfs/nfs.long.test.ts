@@ -101,14 +101,14 @@ test("a VM on NFS fails over from a host that lost its network while holding the
   await settled(cluster);
   await killProcesses('a', () => ip([`link set ${cluster.host('a').port} down`]));
   fs.writeFileSync(join(tmpdir(), 'a-is-off'), '');
-  let heirs: readonly string[] = [];
-  const hasHeir = async (): Promise<boolean> => {
+  let failoverTargets: readonly string[] = [];
+  const hasFailoverTarget = async (): Promise<boolean> => {
     const all = await Promise.all(['b', 'c'].map((host) => clientOf(cluster, host).status()));
-    heirs = all.filter(({ guests }) => guests.length > 0).map(({ node }) => node);
-    return heirs.length > 0;
+    failoverTargets = all.filter(({ guests }) => guests.length > 0).map(({ node }) => node);
+    return failoverTargets.length > 0;
   };
-  await until(hasHeir, 'the failover', PATIENT);
-  t.diagnostic(`the VM runs on ${heirs}`);
-  assert.equal(heirs.length, 1);
-  await checksItsDiskOn(heirs.join());
+  await until(hasFailoverTarget, 'the failover', PATIENT);
+  t.diagnostic(`the VM runs on ${failoverTargets}`);
+  assert.equal(failoverTargets.length, 1);
+  await checksItsDiskOn(failoverTargets.join());
 });

@@ -27,11 +27,17 @@ test('the demo migrates a running VM over RDMA, and every page is verified', {
     [LAB, '--limit', `${LIMIT_SEC}`, '--', ...command],
     { env },
   );
-  const moved = JSON.parse(stdout) as DemoDocument;
+  const migrationSummary = JSON.parse(stdout) as DemoDocument;
   console.log(`demo: ${stdout}`);
-  assert.equal(moved.verified, true);
-  assert.equal(moved.workload.invariantHeld, true);
-  assert.deepEqual([moved.owner.before, moved.owner.after], ['a', 'b']);
-  assert.deepEqual([moved.transport, moved.transportFallback], ['rdma', null]);
-  assert.ok(moved.rdma.directBytes > 8 * 2 ** 20, 'its pages went from region to region');
+  assert.equal(migrationSummary.verified, true);
+  assert.equal(migrationSummary.workload.invariantHeld, true);
+  assert.deepEqual([migrationSummary.owner.before, migrationSummary.owner.after], ['a', 'b']);
+  assert.deepEqual(
+    [migrationSummary.transport, migrationSummary.transportFallback],
+    ['rdma', null],
+  );
+  assert.ok(
+    migrationSummary.rdma.directBytes > 8 * 2 ** 20,
+    'its pages went from region to region',
+  );
 });

@@ -15,33 +15,33 @@ import { processesWith } from '../host-state.ts';
 
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
 const timeout = 480_000;
-const folders: string[] = [];
+const directories: string[] = [];
 
 after(() => {
-  for (const folder of folders) rmSync(folder, { recursive: true });
+  for (const directory of directories) rmSync(directory, { recursive: true });
 });
 
 interface RunningLab {
   readonly process: ChildProcess;
   readonly exchange: string;
-  readonly said: { stdout: string; stderr: string };
+  readonly output: { stdout: string; stderr: string };
   readonly status: Promise<number | null>;
 }
 
 function startLab(limitSec: number, script: string): RunningLab {
   // The path contains a comma, which QEMU would take as an option separator if it were not escaped.
   const exchange = mkdtempSync(join(tmpdir(), 'dwcp-lab, '));
-  folders.push(exchange);
+  directories.push(exchange);
   const args = [LAB, '--limit', `${limitSec}`, '--exchange', exchange, '--', 'sh', '-c', script];
   const lab = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
-  const said = { stdout: '', stderr: '' };
+  const output = { stdout: '', stderr: '' };
   for (const stream of ['stdout', 'stderr'] as const) {
     lab[stream].setEncoding('utf8').on('data', (text: string) => {
-      said[stream] += text;
+      output[stream] += text;
     });
   }
   const status = once(lab, 'close').then(([code]) => code as number | null);
-  return { process: lab, exchange, said, status };
+  return { process: lab, exchange, output, status };
 }
 
 function qemusOf({ exchange }: RunningLab): readonly number[] {
@@ -62,8 +62,8 @@ describe('the RDMA lab', () => {
     const script = `echo out; echo err >&2; echo "$LAB_DEVICE" > "$LAB_EXCHANGE/name";
       touch ${trace} && pwd && exit 7`;
     const lab = startLab(60, script);
-    assert.equal(await lab.status, 7, lab.said.stderr);
-    assert.deepEqual(lab.said, { stdout: `out\n${join(checkout)}\n`, stderr: 'err\n' });
+    assert.equal(await lab.status, 7, lab.output.stderr);
+    assert.deepEqual(lab.output, { stdout: `out\n${join(checkout)}\n`, stderr: 'err\n' });
     assert.equal(readFileSync(join(lab.exchange, 'name'), 'utf8'), 'rxe0\n');
     assert.equal(existsSync(trace), false, `${trace} came from the guest`);
     await assertNothingLeft(lab);
@@ -71,10 +71,10 @@ describe('the RDMA lab', () => {
 
   it('kills a command that exceeds the time limit, and exits with 124', { timeout }, async () => {
     const lab = startLab(2, 'echo begun; sleep 86400');
-    assert.equal(await lab.status, 124, lab.said.stderr);
+    assert.equal(await lab.status, 124, lab.output.stderr);
     // The limit may run out before a stalled guest has started its shell.
-    assert.match(lab.said.stdout, /^(begun\n)?$/);
-    assert.equal(lab.said.stderr, '');
+    assert.match(lab.output.stdout, /^(begun\n)?$/);
+    assert.equal(lab.output.stderr, '');
     await assertNothingLeft(lab);
   });
 
@@ -83,7 +83,7 @@ describe('the RDMA lab', () => {
     await once(lab.process.stdout ?? lab.process, 'data');
     assert.equal(qemusOf(lab).length, 1);
     lab.process.kill('SIGINT');
-    assert.equal(await lab.status, 130, lab.said.stderr);
+    assert.equal(await lab.status, 130, lab.output.stderr);
     await assertNothingLeft(lab);
   });
 

@@ -8,9 +8,12 @@ import {
   areTwoClusters,
   type IntroducedHost,
   type KnownStart,
-  withNews,
+  updateIntroduction,
 } from '../../../src/protocols/consensus/introduction.ts';
-import { type OwnSeat, startVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
+import {
+  type ReplicaIdentity,
+  startVerdict,
+} from '../../../src/protocols/consensus/start-verdict.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
 const [X, Y] = ['ab'.repeat(16), 'cd'.repeat(16)];
@@ -71,9 +74,9 @@ describe('the introduction that a host sends to its peers', () => {
   const known = on('a1', X, start('b1', { bootCount: 4 }));
 
   it('keeps the latest known start of a host while older log entries are replayed', () => {
-    assert.equal(withNews(known, null, [start('b1', { bootCount: 3 })]), known);
+    assert.equal(updateIntroduction(known, null, [start('b1', { bootCount: 3 })]), known);
     const again = start('b2', { number: 5 });
-    assert.deepEqual(withNews(known, null, [again]).starts, [again]);
+    assert.deepEqual(updateIntroduction(known, null, [again]).starts, [again]);
   });
 
   it('decodes to null if it is empty, truncated or malformed', () => {
@@ -88,12 +91,18 @@ describe('the introduction that a host sends to its peers', () => {
 
 describe('a starting voter', () => {
   const history = [2, 3].map((bootCount) => ({ bootCount, nonce: nonceOf('a1', `${bootCount}`) }));
-  const raft: OwnSeat = { number: 1, era: 2, engine: 'raft', voters: ['a', 'b', 'c', 'd'] };
-  const pbft: OwnSeat = { ...raft, engine: 'pbft' };
-  const verdict = (seat: OwnSeat, peers: string, directory: string, more: Partial<KnownStart>) => {
+  const raft: ReplicaIdentity = { number: 1, era: 2, engine: 'raft', voters: ['a', 'b', 'c', 'd'] };
+  const pbft: ReplicaIdentity = { ...raft, engine: 'pbft' };
+  const verdict = (
+    replicaIdentity: ReplicaIdentity,
+    peers: string,
+    directory: string,
+    more: Partial<KnownStart>,
+  ) => {
     const known = start(directory, { era: 2, ...more });
-    const witnesses = [...peers].map((peer) => ({ peer, start: known }));
-    return startVerdict({ directoryId: 'a1', bootCount: 3, history }, seat, witnesses).type;
+    const startReports = [...peers].map((peer) => ({ peer, start: known }));
+    return startVerdict({ directoryId: 'a1', bootCount: 3, history }, replicaIdentity, startReports)
+      .type;
   };
 
   it('votes if no peer knows an earlier start of it, or if the known start is in its own history', () => {

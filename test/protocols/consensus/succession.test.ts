@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
-import { simulatedSigner, simulatedVoterKey } from '../../../sim/pbft/parts.ts';
+import { simulatedSigner, simulatedVoterKey } from '../../../sim/pbft/dependencies.ts';
 import { sha256 } from '../../../sim/pbft/signing.ts';
 import {
   certificateToWire,
   type EraCertificate,
+  type EraConfiguration,
   type HandOver,
-  type Regime,
   signHandOver,
 } from '../../../src/protocols/consensus/hand-over.ts';
 import {
@@ -17,7 +17,7 @@ import {
 } from '../../../src/protocols/consensus/succession.ts';
 
 const VOTERS = [...'abcd'];
-const FIRST: Regime = { era: 1, engine: 'pbft', voters: VOTERS, initialVoters: VOTERS };
+const FIRST: EraConfiguration = { era: 1, engine: 'pbft', voters: VOTERS, initialVoters: VOTERS };
 /** Three chunks. */
 const STATE = new Uint8Array(300_000).map((_, at) => at % 251);
 const NEXT: HandOver = {
@@ -42,15 +42,19 @@ function host(chain: readonly EraCertificate[] = [], state: Uint8Array = STATE):
   const regime = chain.at(-1)?.handOver ?? FIRST;
   return new Succession({
     self: 'a',
-    regime,
-    heritage: { chain, state },
+    eraConfiguration: regime,
+    inheritedState: { chain, state },
     signer: signerOf('a'),
     digest: sha256,
   });
 }
 
-function tell(core: Succession, peer: string, said: dwcp.IEraMessage): readonly SuccessionEffect[] {
-  const message = dwcp.EraMessage.decode(dwcp.EraMessage.encode(said).finish());
+function tell(
+  core: Succession,
+  peer: string,
+  fields: dwcp.IEraMessage,
+): readonly SuccessionEffect[] {
+  const message = dwcp.EraMessage.decode(dwcp.EraMessage.encode(fields).finish());
   return core.step({ type: 'message', peer, message, nowUs: 0 });
 }
 
@@ -64,7 +68,7 @@ function follow(other: Succession): InheritedState | null {
     effects = tell(hearer, 'b', effects[0].message);
     [speaker, hearer] = [hearer, speaker];
   }
-  return effects[0]?.type === 'enter' ? effects[0].heritage : null;
+  return effects[0]?.type === 'enter' ? effects[0].inheritedState : null;
 }
 
 test('a host enters the next era once a quorum of voters has signed the same state', () => {

@@ -134,7 +134,7 @@ test('the convergence check catches two planted bugs: forgotten removals, and a 
     'has',
     () =>
       function (this: CausalContext, [id, count]) {
-        return count <= this.lastOf(id);
+        return count <= this.lastCountOf(id);
       },
     isFound,
   );

@@ -18,7 +18,7 @@ class Host {
   readonly tokens: number[] = [];
   readonly proposed: LeaseChange[] = [];
   canSend = true;
-  canHear = true;
+  canReceive = true;
   isInTerm = false;
   isRunning = false;
   hasEnded = false;
@@ -44,7 +44,7 @@ class Host {
   /** The core gets a step only for news, or at the time for which it has asked. */
   tick(): void {
     if (this.#nowUs >= (this.core.wakeUs ?? Infinity)) this.step({ type: 'look' });
-    if (this.canHear) this.#hear();
+    if (this.canReceive) this.#applyLease();
     if (this.#sent === null && this.#waiting !== null) {
       const sequence = this.proposed.push(this.#waiting);
       this.#sent = { change: this.#waiting, sentUs: this.#nowUs, sequence, isLogged: false };
@@ -83,7 +83,7 @@ class Host {
     }
   }
 
-  #hear(): void {
+  #applyLease(): void {
     const lease = this.#world.leases.get('job');
     if (lease !== this.#applied) {
       this.#applied = lease;
@@ -122,10 +122,10 @@ class World {
 }
 
 const MISHAPS = {
-  cutOff: (host: Host) => Object.assign(host, { canSend: false, canHear: false }),
-  deaf: (host: Host) => Object.assign(host, { canHear: false }),
+  cutOff: (host: Host) => Object.assign(host, { canSend: false, canReceive: false }),
+  deaf: (host: Host) => Object.assign(host, { canReceive: false }),
   mute: (host: Host) => Object.assign(host, { canSend: false }),
-  heal: (host: Host) => Object.assign(host, { canSend: true, canHear: true }),
+  heal: (host: Host) => Object.assign(host, { canSend: true, canReceive: true }),
   returns: (host: Host) => host.returns(false),
   throws: (host: Host) => host.returns(true),
   withdraws: (host: Host) => host.step({ type: 'withdraw' }),
@@ -167,7 +167,7 @@ test('a lease renewal counts from when it was sent, however late its reply arriv
   world.run(500);
   MISHAPS.deaf(world.host(0));
   world.run(2000);
-  Object.assign(world.host(0), { canHear: true, canSend: false });
+  Object.assign(world.host(0), { canReceive: true, canSend: false });
   world.run(100);
   MISHAPS.cutOff(world.host(0));
   world.run(900);

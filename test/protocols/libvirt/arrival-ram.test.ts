@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RamArrivals } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
+import { IncomingRamAllocator } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
 import { isMerged } from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { RamOffer } from '../../../src/ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import { chooseArrivalRam } from '../../../src/protocols/libvirt/direct/arrival-ram.ts';
 import { usesBackingDirectory } from '../../../src/protocols/libvirt/direct/backing.ts';
-import { type RamTerms, readRamTerms } from '../../../src/protocols/libvirt/direct/terms.ts';
+import {
+  type RamParameters,
+  readRamParameters,
+} from '../../../src/protocols/libvirt/direct/parameters.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { call } from '../../../src/util/steps.ts';
 
@@ -22,7 +25,7 @@ const OFFER: RamOffer = {
   ...tmpfs(GIB),
 };
 
-type Case = Partial<RamOffer & RamTerms & Record<'live' | 'definition', string>>;
+type Case = Partial<RamOffer & RamParameters & Record<'live' | 'definition', string>>;
 
 function domain(body = ''): XmlElement {
   return parseXml(`<domain type='kvm'><memory>${GIB / 1024}</memory>${body}</domain>`);
@@ -32,7 +35,7 @@ function outcome(given: Case): string {
   const { live, change, reason } = chooseArrivalRam({
     live: domain(given.live),
     definition: domain(given.definition),
-    source: readRamTerms({ isMerged: false, ...given }),
+    source: readRamParameters({ isMerged: false, ...given }),
     destination: { ...OFFER, ...given },
   });
   assert.equal(usesBackingDirectory(live), reason === null);
@@ -87,7 +90,7 @@ test('shared RAM that the operator, the XML or a device demands is never dropped
 
 test('the RAM of an incoming domain whose QEMU is starting counts against free space exactly once', () => {
   let createdBytes = 0;
-  const arrivals = new RamArrivals({
+  const arrivals = new IncomingRamAllocator({
     findQemu: (name) => (name === 'one' ? { pid: 1, startTicks: 1 } : null),
     ram: {
       find: () => ({ layout: '', sizeBytes: createdBytes }),

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  checkRoom,
+  checkFreeSpace,
   deviceObstacle,
-  gainObstacle,
+  obstacleToAddingSharedRam,
   withDefinedRam,
   withSharedRam,
 } from '../../../src/protocols/libvirt/direct/backing.ts';
@@ -77,7 +77,7 @@ test("adding shared RAM on a tmpfs or huge pages leaves a domain's other setting
   assert.deepEqual(withSharedRam(memfd, TMPFS), backed(`<locked/>${SHARED}`));
   assert.deepEqual(withSharedRam(backed('<hugepages/>'), DISK), backed(`<hugepages/>${SHARED}`));
   assert.throws(() => withSharedRam(domain(''), DISK), { hint: /dwcp doctor/ });
-  assert.throws(() => checkRoom(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
+  assert.throws(() => checkFreeSpace(TMPFS, 2 ** 31), { code: 'ERR_DWCP_NO_ROOM' });
 });
 
 test('shared RAM that was added to a domain can be removed again', () => {
@@ -91,7 +91,7 @@ test('shared RAM is offered only to a domain that would benefit from it', () => 
   const numa = (machine: string) =>
     domain(`<os><type machine='${machine}'/></os><cpu><numa><cell/></numa></cpu>`);
   const nvdimm = domain("<devices><memory model='dimm'/><memory model='nvdimm'/></devices>");
-  assert.equal(gainObstacle(numa('pc-q35-10.0')), null);
+  assert.equal(obstacleToAddingSharedRam(numa('pc-q35-10.0')), null);
   assert.match(deviceObstacle(nvdimm) ?? '', /nvdimm/);
   for (const unfit of [numa('pc-i440fx-2.12'), nvdimm, domain('<devices><shmem/></devices>')]) {
     assert.throws(() => withSharedRam(unfit, TMPFS), { code: 'ERR_DWCP_UNSUPPORTED' });

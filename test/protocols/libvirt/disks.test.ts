@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
-import type { DiskTerms } from '../../../src/ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
+  checkDisksBelongToDomain,
   refuseCheckpoints,
   refuseLeftBehind,
-  refuseUnnamed,
 } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../src/protocols/libvirt/disks/placement.ts';
@@ -20,7 +20,7 @@ const disk = (name: string, more = ''): string =>
 const domain = (disks: string, more = ''): XmlElement =>
   parseXml(`<domain><name>vm</name>${more}<devices>${disks}</devices></domain>`);
 const VDA = { ...copiedDisk({}), name: 'vda', file: '/i/vda', nodeName: 'node' };
-const copying = (changes: Partial<typeof VDA> = {}): DiskTerms => ({
+const copying = (changes: Partial<typeof VDA> = {}): DiskParameters => ({
   copied: [{ ...VDA, ...changes }],
   shared: [],
 });
@@ -59,9 +59,12 @@ describe("a domain's disks", () => {
   it('are the only files that a migration source may name', () => {
     const vm = domain(disk('vda', BASE));
     const bases = (file: string) => [{ file, format: 'raw', likeness: '' }];
-    refuseUnnamed(vm, copying({ bases: bases('/i/base') }));
-    assert.throws(() => refuseUnnamed(vm, copying({ bases: bases('/i/other') })), /not one of/);
-    assert.throws(() => refuseUnnamed(vm, copying({ file: '/i/other' })), /not one of/);
+    checkDisksBelongToDomain(vm, copying({ bases: bases('/i/base') }));
+    assert.throws(
+      () => checkDisksBelongToDomain(vm, copying({ bases: bases('/i/other') })),
+      /not one of/,
+    );
+    assert.throws(() => checkDisksBelongToDomain(vm, copying({ file: '/i/other' })), /not one of/);
   });
 
   it('point to their copies at the destination, without the backing files of the originals', () => {
@@ -90,7 +93,10 @@ describe("a domain's disks", () => {
       named(machine.step({ type: 'answer', tag, outcome: succeeded({}) }));
     machine.step({ type: 'round' });
     for (const tag of ['work', 'work', 'memory', 'work'] as const) answer(tag);
-    assert.deepEqual(named(machine.step({ type: 'stopAndCopy' })), ['stopNaming', 'stopAndCopy']);
+    assert.deepEqual(named(machine.step({ type: 'stopAndCopy' })), [
+      'stopDeduplication',
+      'stopAndCopy',
+    ]);
     assert.deepEqual(
       [answer('memory'), answer('work'), answer('work')],
       [['lastPass'], ['land'], ['report']],

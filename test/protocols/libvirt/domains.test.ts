@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
-import { localFiles, withLastingTpm } from '../../../src/protocols/libvirt/definition.ts';
+import { localFiles, withPersistentTpmXml } from '../../../src/protocols/libvirt/definition.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FindWriters } from '../../../src/protocols/vms/disk-writers.ts';
 import { Admit } from '../../../src/protocols/vms/domains/admit.ts';
@@ -202,8 +202,8 @@ test('a domain does not boot without its local files, or from the backing image 
 test('only files below a shared directory count as shared, and TPM state is made persistent', () => {
   const devices = disk('/nfs/a') + disk('/nfs2/b') + disk('/iso', '<readonly/>');
   assert.deepEqual(localFiles({ ...SPEC, xml: xmlOf(devices) }), ['/nfs2/b']);
-  assert.match(withLastingTpm(xmlOf(TPM)), /persistent_state='yes'/);
-  assert.equal(withLastingTpm(xml), xml);
+  assert.match(withPersistentTpmXml(xmlOf(TPM)), /persistent_state='yes'/);
+  assert.equal(withPersistentTpmXml(xml), xml);
 });
 
 test('a domain recreated with another UUID blocks booting the old definition until it is removed', () => {

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
 import {
-  allowedCookie,
   cookieText,
+  filterCookie,
   readLaunch,
   redirectsViewers,
 } from '../../../src/protocols/libvirt/launch.ts';
@@ -57,7 +57,7 @@ test("a domain is never frozen for switchover before libvirt's Perform phase has
 });
 
 test("a domain counts as frozen only if the migration job's connection then reports it paused", () => {
-  for (const [state, isFenced] of [
+  for (const [state, isFrozen] of [
     [PAUSED, true],
     [RUNNING, false],
     [DOWN, false],
@@ -66,7 +66,7 @@ test("a domain counts as frozen only if the migration job's connection then repo
     assert.deepEqual(answer('performing'), ['performed', 'stopAndCopy true']);
     assert.deepEqual(next({ type: 'fence' }), ['freeze']);
     assert.deepEqual(answer('freezing'), ['readState']);
-    assert.deepEqual(answer('confirming', state), [`fence ${isFenced}`]);
+    assert.deepEqual(answer('confirming', state), [`fence ${isFrozen}`]);
   }
 });
 
@@ -106,15 +106,15 @@ test("the destination reports that the VM never ran only if libvirt's Finish was
 });
 
 test("a restarted agent repeats libvirt's Finish only if the migration job still exists", () => {
-  const arrive = (lookForJob: boolean[]) =>
-    story(new DomainArrival('web', true), { lookForJob, readState: [RUNNING] });
+  const arrive = (jobPolls: boolean[]) =>
+    story(new DomainArrival('web', true), { lookForJob: jobPolls, readState: [RUNNING] });
   assert.doesNotMatch(arrive([true, true, false]), /finish/);
   assert.match(arrive(Array(200).fill(true)), /finish settle ok$/);
 });
 
 test("the domain XML and addresses are stripped from a peer's migration cookie", () => {
   const cookie = `<qemu-migration><name>web</name><domain/><graphics listen="x"/></qemu-migration>`;
-  const allowed = cookieText(allowedCookie(cookie));
+  const allowed = cookieText(filterCookie(cookie));
   assert.match(allowed, /<name>web/);
   assert.doesNotMatch(allowed, /domain|graphics/);
   assert.throws(() => readLaunch({ uuid: '../x' }), /invalid description/);
@@ -123,7 +123,7 @@ test("the domain XML and addresses are stripped from a peer's migration cookie",
 test('a cookie keeps a valid address for SPICE viewers', () => {
   const redirects = (listen: string, port: number): boolean =>
     redirectsViewers(
-      allowedCookie(
+      filterCookie(
         `<c><graphics type='spice' port='${port}' listen='${listen}' tlsPort='-1'/></c>`,
       ),
     );

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import { checkDomainXml } from '../../../src/protocols/libvirt/allow/check.ts';
-import { acceptSnapshot, refuseLostSnapshot } from '../../../src/protocols/libvirt/snapshots.ts';
+import {
+  checkSnapshotSurvivesCopy,
+  validateSnapshot,
+} from '../../../src/protocols/libvirt/snapshots.ts';
 
 const ID = { name: 'vm', uuid: '11111111-2222-4333-8444-555555555555' };
 const snapshot = (parts: string, name = 'monday'): Snapshot => ({
@@ -12,7 +15,7 @@ const snapshot = (parts: string, name = 'monday'): Snapshot => ({
   isCurrent: true,
 });
 const accept = (told: unknown): Snapshot =>
-  acceptSnapshot(told, ID, (domain) =>
+  validateSnapshot(told, ID, (domain) =>
     checkDomainXml(domain, ID, { paths: ['/srv'], networks: [] }),
   );
 
@@ -37,6 +40,6 @@ test('a disk that is part of a snapshot is not copied', () => {
   const taken = snapshot(
     `<disks><disk name='vda' snapshot='internal'/><disk name='vdb' snapshot='no'/></disks>`,
   );
-  refuseLostSnapshot(taken, ['vdb']);
-  assert.throws(() => refuseLostSnapshot(taken, ['vda']), /"monday" would be lost/);
+  checkSnapshotSurvivesCopy(taken, ['vdb']);
+  assert.throws(() => checkSnapshotSurvivesCopy(taken, ['vda']), /"monday" would be lost/);
 });

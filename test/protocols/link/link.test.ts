@@ -3,16 +3,16 @@ import { createHmac, hkdfSync } from 'node:crypto';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
 import {
+  ENCRYPTION_FEATURES,
+  type EncryptionPolicy,
+  requiredFeaturesFor,
+} from '../../../src/protocols/link/encryption.ts';
+import {
   type HandshakeEffect,
   type HandshakeOptions,
   LinkHandshake,
 } from '../../../src/protocols/link/handshake.ts';
 import { type KeyInput, linkSecrets } from '../../../src/protocols/link/link-keys.ts';
-import {
-  type EncryptionPolicy,
-  requiredBy,
-  SEALING_FEATURES,
-} from '../../../src/protocols/link/sealing.ts';
 import {
   checkAccept,
   checkJoin,
@@ -59,16 +59,16 @@ function refusalOf(effect: HandshakeEffect): string {
 test("two hosts of the same version complete the handshake and learn each other's bulk stream address", () => {
   const a = new LinkHandshake(base);
   const b = new LinkHandshake({ ...base, nodeId: 'b', peer: 'a', features: ['lz4'] });
-  const [said] = a.step({ type: 'start' });
-  assert.ok(said?.type === 'send' && said.envelope.linkHello);
-  const wire = dwcp.Envelope.decode(dwcp.Envelope.encode(said.envelope).finish());
+  const [sent] = a.step({ type: 'start' });
+  assert.ok(sent?.type === 'send' && sent.envelope.linkHello);
+  const wire = dwcp.Envelope.decode(dwcp.Envelope.encode(sent.envelope).finish());
   const [effect] = b.step({ type: 'hello', hello: wire.linkHello ?? {} });
   assert.ok(effect?.type === 'established');
   assert.deepEqual(effect.agreement, {
     version: 1,
     features: [],
     peerRestarted: false,
-    sealing: null,
+    encryption: null,
     peerIncarnation: base.incarnation,
     peerBulk: base.bulkListen,
   });
@@ -153,14 +153,14 @@ test('traffic is encrypted if either side asks for it, with the longer key, and 
   const agreed = (ours: EncryptionPolicy, theirs: EncryptionPolicy): number | null => {
     const effect = judge(
       {
-        requiredFeatures: [...requiredBy(theirs)],
-        optionalFeatures: [...SEALING_FEATURES],
+        requiredFeatures: [...requiredFeaturesFor(theirs)],
+        optionalFeatures: [...ENCRYPTION_FEATURES],
         keyRandom: new Uint8Array(32).fill(4),
       },
-      { features: SEALING_FEATURES, requiredFeatures: requiredBy(ours) },
+      { features: ENCRYPTION_FEATURES, requiredFeatures: requiredFeaturesFor(ours) },
     );
     assert.ok(effect.type === 'established');
-    return effect.agreement.sealing?.keyBits ?? null;
+    return effect.agreement.encryption?.keyBits ?? null;
   };
   assert.equal(agreed('off', 'off'), null);
   assert.equal(agreed('aes-128-gcm', 'off'), 128);
@@ -171,15 +171,21 @@ test('traffic is encrypted if either side asks for it, with the longer key, and 
 });
 
 test('a peer that lacks an encryption feature is refused with its name, and one without a valid nonce is refused too', () => {
-  const wish = { features: SEALING_FEATURES, requiredFeatures: requiredBy('aes-256-gcm') };
-  assert.match(refusalOf(judge({}, wish)), /ERR_DWCP_FEATURE: b lacks the feature "sealed-bulk"/);
+  const options = {
+    features: ENCRYPTION_FEATURES,
+    requiredFeatures: requiredFeaturesFor('aes-256-gcm'),
+  };
+  assert.match(
+    refusalOf(judge({}, options)),
+    /ERR_DWCP_FEATURE: b lacks the feature "sealed-bulk"/,
+  );
   const half = { optionalFeatures: ['sealed-bulk'], keyRandom: new Uint8Array(32) };
-  assert.match(refusalOf(judge(half, wish)), /lacks the feature "sealed-bulk-256"/);
-  const offered = { optionalFeatures: [...SEALING_FEATURES] };
+  assert.match(refusalOf(judge(half, options)), /lacks the feature "sealed-bulk-256"/);
+  const offered = { optionalFeatures: [...ENCRYPTION_FEATURES] };
   for (const length of [0, 16, 31, 33]) {
     const keyRandom = new Uint8Array(length);
     assert.match(
-      refusalOf(judge({ ...offered, keyRandom }, wish)),
+      refusalOf(judge({ ...offered, keyRandom }, options)),
       /ERR_DWCP_PROTOCOL.*random bytes/,
     );
   }
@@ -198,7 +204,7 @@ function secretsOfA(over: Partial<KeyInput> = {}): string[] {
   const made = linkSecrets({
     hmac,
     secret: key.secret,
-    sealing: ofA,
+    encryption: ofA,
     nodeId: 'a',
     peer: 'b',
     ...over,
@@ -208,7 +214,7 @@ function secretsOfA(over: Partial<KeyInput> = {}): string[] {
 
 test("one side's send key is the other's receive key, and matches Node's HKDF", () => {
   const [send, receive] = secretsOfA();
-  assert.deepEqual(secretsOfA({ sealing: ofB, nodeId: 'b', peer: 'a' }), [receive, send]);
+  assert.deepEqual(secretsOfA({ encryption: ofB, nodeId: 'b', peer: 'a' }), [receive, send]);
   const salt = Buffer.concat([randomOfA, randomOfB]);
   const info = 'dwcp bulk v1 aes-128-gcm a to b';
   const wanted = hkdfSync('sha256', key.secret, salt, info, 32);
@@ -220,9 +226,9 @@ test("derived keys differ by channel, either side's nonce, peer, key size and di
   const all = [
     secretsOfA(),
     secretsOfA({ secret: one(1) }),
-    secretsOfA({ sealing: { ...ofA, ownRandom: one(2) } }),
-    secretsOfA({ sealing: { ...ofA, peerRandom: one(2) } }),
-    secretsOfA({ sealing: { ...ofA, keyBits: 256 } }),
+    secretsOfA({ encryption: { ...ofA, ownRandom: one(2) } }),
+    secretsOfA({ encryption: { ...ofA, peerRandom: one(2) } }),
+    secretsOfA({ encryption: { ...ofA, keyBits: 256 } }),
     secretsOfA({ peer: 'c' }),
   ].flat();
   assert.equal(new Set(all).size, all.length);

@@ -26,7 +26,7 @@ function drive(
   peer: ModeView = NONE,
 ): ModeDecision | null {
   const decision = governor.decide(nowUs, own, peer);
-  if (decision !== null) governor.changed(nowUs, decision.to, decision.forced);
+  if (decision !== null) governor.onModeChanged(nowUs, decision.to, decision.forced);
   return decision;
 }
 
@@ -39,7 +39,7 @@ test('an assumed link mode can change immediately, while a chosen mode is kept f
 
 test('a failed mode change is retried only after a delay', () => {
   const governor = new ModeGovernor('datacenter');
-  governor.failed(0);
+  governor.onChangeFailed(0);
   assert.equal(drive(governor, 29 * SECOND_US, view('internet')), null);
   assert.equal(drive(governor, 30 * SECOND_US, view('internet'))?.to, 'internet');
 });
@@ -87,9 +87,9 @@ test('a flapping link respects the limit on mode changes per minute and the mini
         nowUs += waitUs;
         const decision = governor.decide(nowUs, view(own), view(peer));
         if (decision === null) continue;
-        if (fails) governor.failed(nowUs);
+        if (fails) governor.onChangeFailed(nowUs);
         else {
-          governor.changed(nowUs, decision.to, false);
+          governor.onModeChanged(nowUs, decision.to, false);
           changedUs.push(nowUs);
         }
       }

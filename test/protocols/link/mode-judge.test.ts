@@ -2,7 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
-import { classify, MODE_THRESHOLDS, ModeJudge } from '../../../src/protocols/link/mode-judge.ts';
+import {
+  classify,
+  MODE_THRESHOLDS,
+  ModeClassifier,
+} from '../../../src/protocols/link/mode-classifier.ts';
 import type { Bounds, PathSample } from '../../../src/protocols/link/mode-path.ts';
 
 const GBIT = 125e6;
@@ -63,8 +67,8 @@ test('leaving a mode requires crossing its threshold by 20 %', () => {
   assert.equal(classify(way(7.9, GBIT), 'hybrid', MODE_THRESHOLDS), 'datacenter');
 });
 
-function judgeOf(rttsMs: readonly number[]): ModeJudge {
-  const judge = new ModeJudge();
+function judgeOf(rttsMs: readonly number[]): ModeClassifier {
+  const judge = new ModeClassifier();
   rttsMs.forEach((ms, index) => {
     judge.add(sampleOf(index * 1000, exactly(ms * 1000), UNKNOWN));
   });

@@ -19,7 +19,7 @@ class Side {
   readonly core = new ModeSwitch('datacenter', TIMEOUT_US);
   readonly mode = new Map<ModeStep, LinkMode>(MODE_STEPS.map((step) => [step, 'datacenter']));
   readonly steps: string[] = [];
-  readonly said: ModeSwitchEffect[] = [];
+  readonly effects: ModeSwitchEffect[] = [];
   /** The step that fails, and how often. */
   fails: { step: ModeStep; mode: LinkMode; times: number } | null = null;
 
@@ -28,13 +28,15 @@ class Side {
   }
 
   outcomes(): string[] {
-    return this.said.map(({ type }) => type).filter((type) => type !== 'tell' && type !== 'answer');
+    return this.effects
+      .map(({ type }) => type)
+      .filter((type) => type !== 'tell' && type !== 'answer');
   }
 
   take<T extends 'tell' | 'answer'>(type: T): ModeSwitchEffect & { type: T } {
-    const index = this.said.findIndex((effect) => effect.type === type);
+    const index = this.effects.findIndex((effect) => effect.type === type);
     assert.ok(index >= 0, `no ${type}`);
-    return this.said.splice(index, 1)[0] as ModeSwitchEffect & { type: T };
+    return this.effects.splice(index, 1)[0] as ModeSwitchEffect & { type: T };
   }
 
   modes(): string[] {
@@ -44,7 +46,7 @@ class Side {
   #perform(effects: readonly ModeSwitchEffect[]): void {
     for (const effect of effects) {
       if (effect.type !== 'apply') {
-        this.said.push(effect);
+        this.effects.push(effect);
         continue;
       }
       const { step, mode } = effect;
@@ -100,7 +102,7 @@ test('if a step fails locally, earlier steps are rolled back in reverse and the 
       back.map((each) => `${each} datacenter`),
     );
     assert.deepEqual(lead.outcomes(), ['rolledBack']);
-    assert.ok(lead.said.every(({ type }) => type !== 'tell'));
+    assert.ok(lead.effects.every(({ type }) => type !== 'tell'));
     assert.deepEqual([lead.modes(), lead.core.mode], [['datacenter'], 'datacenter']);
     assert.ok(lead.core.isSteady);
   }
@@ -152,7 +154,7 @@ test('after a link is lost during a mode switch, the mode is sent again and both
   lead.take('tell');
   lead.run({ type: 'linkLost', nowUs: 0 });
   assert.ok(lead.core.isSteady);
-  const again = lead.core.again();
+  const again = lead.core.resendMode();
   assert.ok(again.type === 'tell' && again.to === 'internet');
   const { attempt, to, reason } = again;
   follow.run({ type: 'told', nowUs: 0, attempt, to, reason });

@@ -8,14 +8,14 @@ const MINUTE_US = 60e6;
 function probed(...rates: readonly number[]): NetworkRate {
   const network = new NetworkRate();
   const progress = { deliveredBytes: PROBE_BYTES, rates: rates.map((rate) => rate * 1e6) };
-  assert.ok(network.probed(progress, 0, 0));
+  assert.ok(network.onProbeProgress(progress, 0, 0));
   return network;
 }
 
 /** Adds samples in MB/s. Those of a link that was not saturated are only lower bounds. */
 function sample(network: NetworkRate, isSaturated: boolean, ...rates: readonly number[]): void {
   for (const rate of rates) {
-    network.sampled({ least: rate * 1e6, most: isSaturated ? rate * 1e6 : null }, MINUTE_US);
+    network.onSample({ least: rate * 1e6, most: isSaturated ? rate * 1e6 : null }, MINUTE_US);
   }
 }
 
@@ -31,7 +31,7 @@ test('a partial probe can show that the network is slow, but never that it is fa
   const after = (nowMs: number, ...megabytes: readonly number[]): string => {
     const network = new NetworkRate();
     const progress = { deliveredBytes: 1e6, rates: megabytes.map((rate) => rate * 1e6) };
-    if (!network.probed(progress, 0, nowMs * 1000)) return 'goes on';
+    if (!network.onProbeProgress(progress, 0, nowMs * 1000)) return 'goes on';
     return network.bytesPerSec === null ? 'unknown' : `${network.bytesPerSec / 1e6}`;
   };
   const burst = [245, 2770, 3172, 5124, 5124, 5124, 5124, 5124];

@@ -20,11 +20,11 @@ export class Agenda {
   /**
    * Picks by `choice` among the first events of the lanes that may advance. Null if there is none.
    */
-  take(choice: number, mayMove: (lane: string) => boolean): Happening | null {
+  take(choice: number, mayAdvance: (lane: string) => boolean): Happening | null {
     const ready = this.#pending.filter(
       (item, index) =>
         this.#pending.findIndex((other) => other.lane === item.lane) === index &&
-        mayMove(item.lane),
+        mayAdvance(item.lane),
     );
     const chosen = ready[choice % Math.max(1, ready.length)];
     if (chosen === undefined) return null;

@@ -10,7 +10,7 @@ import {
   DestinationMachine,
   type DestinationOptions,
 } from '../../../src/protocols/migration/destination.ts';
-import { listedRun } from '../../../src/protocols/migration/digest-runs.ts';
+import { perPageRun } from '../../../src/protocols/migration/digest-runs.ts';
 import type {
   ArrivalRecord,
   IncomingRecord,
@@ -66,7 +66,7 @@ export class DestinationSide {
     if (guest.copies.destination === 'stopped') guest.set('destination', 'absent');
   }
 
-  hear(message: MigrationMessage): void {
+  receive(message: MigrationMessage): void {
     if (this.machine !== null) return this.step({ type: 'message', message });
     if (message.type === 'prepareRequest') {
       this.#begin({ type: 'asked', terms: message.terms });
@@ -125,8 +125,8 @@ export class DestinationSide {
       case 'load':
         if (this.#isEarly) return stream.whenWhole((outcome) => step({ type: 'loaded', outcome }));
         return later('loads', () => {
-          const { attempts, terms } = this.#world;
-          if (terms.guestKind === 'qemu' && attempts.streamed !== attempts.prepared) {
+          const { attempts, terms: parameters } = this.#world;
+          if (parameters.guestKind === 'qemu' && attempts.streamed !== attempts.prepared) {
             guest.violations.push('a QEMU loaded a stream that was begun for another');
           }
           this.#world.loadedAttempt = attempts.prepared;
@@ -166,7 +166,7 @@ export class DestinationSide {
         const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
         const damaged = (this.#options.damagedPage ?? -1) - firstPage;
         if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;
-        const outcome = succeeded([listedRun(digests)]);
+        const outcome = succeeded([perPageRun(digests)]);
         return later('digests', () => step({ type: 'digests', firstPage, outcome }));
       }
       case 'finished':

@@ -19,8 +19,8 @@ import type {
 } from '../../../src/protocols/migration/source.ts';
 import type {
   MigrationMessage,
+  MigrationParameters,
   MigrationRecord,
-  MigrationTerms,
 } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { Agenda } from './agenda.ts';
@@ -42,12 +42,12 @@ export class MigrationWorld {
     destination: new Map(),
   };
   readonly trace: string[] = [];
-  readonly terms: MigrationTerms;
+  readonly terms: MigrationParameters;
   readonly log: OwnershipLog;
   wasClaimed = false;
   #hasQuorum = true;
   #destinationIsOff = false;
-  fencedWasSent = false;
+  wasFrozenMessageSent = false;
   readonly stream: PostcopyStream;
   /** Which destination guest the current QEMU stream was started for. No other can load it. */
   readonly attempts: { prepared: number; streamed: number } = { prepared: 0, streamed: 0 };
@@ -85,7 +85,7 @@ export class MigrationWorld {
     );
     this.log = new OwnershipLog(
       (lane, what, run) => this.agenda.later(lane, what, run),
-      (host, vm) => this.#hear(host, vm),
+      (host, vm) => this.#onOwnershipChange(host, vm),
     );
     this.log.append({ type: 'register', vm: 'vm', host: 'a' });
     this.#destination = new DestinationSide(this, options);
@@ -246,9 +246,9 @@ export class MigrationWorld {
     for (const key of [...this.#durable]) if (key.startsWith(host)) this.#durable.delete(key);
   }
 
-  #hear(host: HostName, vm: VmOwnership | null): void {
+  #onOwnershipChange(host: HostName, vm: VmOwnership | null): void {
     if (host === 'destination') return this.#destination.step({ type: 'applied', vm });
-    this.#source.hear(vm);
+    this.#source.onOwnershipChange(vm);
   }
 
   insist(host: HostName, command: OwnershipCommand): void {
@@ -292,7 +292,7 @@ export class MigrationWorld {
         if (effect.after !== null && !this.#durable.has(`${host} ${effect.after}`)) {
           this.guest.violations.push(`${effect.message.type} overtook its record`);
         }
-        if (effect.message.type === 'fenced') this.fencedWasSent = true;
+        if (effect.message.type === 'fenced') this.wasFrozenMessageSent = true;
         return this.send(host, effect.message);
       }
       case 'propose': {
@@ -319,7 +319,7 @@ export class MigrationWorld {
   send(host: HostName, message: MigrationMessage): void {
     if (!this.#linkUp) return;
     this.agenda.later(`wire ${host}`, `${host} -> ${message.type}`, () => {
-      if (host === 'source') this.#destination.hear(message);
+      if (host === 'source') this.#destination.receive(message);
       else this.#source.step({ type: 'message', message });
     });
   }

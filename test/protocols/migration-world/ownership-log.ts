@@ -38,14 +38,14 @@ export type Later = (lane: string, what: string, run: () => void) => void;
 export class OwnershipLog {
   readonly entries: Entry[] = [];
   readonly #later: Later;
-  readonly #news: (host: HostName, vm: VmOwnership | null) => void;
+  readonly #onChange: (host: HostName, vm: VmOwnership | null) => void;
   readonly #replicas: Record<HostName, Replica>;
   #proposals: Proposal[] = [];
   #count = 0;
 
-  constructor(later: Later, news: (host: HostName, vm: VmOwnership | null) => void) {
+  constructor(later: Later, onChange: (host: HostName, vm: VmOwnership | null) => void) {
     this.#later = later;
-    this.#news = news;
+    this.#onChange = onChange;
     this.#replicas = {
       source: this.#newReplica('source'),
       destination: this.#newReplica('destination'),
@@ -128,7 +128,9 @@ export class OwnershipLog {
     const machine = new OwnershipMachine({
       // Notifications use a separate lane, so an answer may overtake an older notification.
       onChange: (_vm, now) =>
-        this.#later(`news ${host}`, `${host} hears ${describe(now)}`, () => this.#news(host, now)),
+        this.#later(`news ${host}`, `${host} hears ${describe(now)}`, () =>
+          this.#onChange(host, now),
+        ),
     });
     return { machine, applied: 0 };
   }

@@ -10,7 +10,7 @@ import {
   SourceMachine,
   type Verification,
 } from '../../../src/protocols/migration/source.ts';
-import type { FenceRecord } from '../../../src/protocols/migration/types.ts';
+import type { FreezeRecord } from '../../../src/protocols/migration/types.ts';
 import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { GONE, REFERENCE, STALLED, type WorldOptions } from './migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';
@@ -54,12 +54,12 @@ export class SourceSide {
   restart(): void {
     const { source: records } = this.#world.records;
     const isAlive = this.#world.guest.copies.source !== 'killed';
-    const isFenced = records.has('fence/m1');
+    const isFrozen = records.has('fence/m1');
     const isInRounds = records.has('outgoing/m1') && isAlive;
-    if (isFenced || !isInRounds) records.delete('outgoing/m1');
-    if (isFenced || isInRounds) {
+    if (isFrozen || !isInRounds) records.delete('outgoing/m1');
+    if (isFrozen || isInRounds) {
       this.settledBy = null;
-      this.machine = this.#newMachine(isFenced);
+      this.machine = this.#newMachine(isFrozen);
       return this.step({ type: 'start' });
     }
     this.settledBy ??= 'crash before the fence';
@@ -72,7 +72,7 @@ export class SourceSide {
    * Handles a log change as a node does. Without a session, it aborts any migration that the log
    * still shows.
    */
-  hear(vm: VmOwnership | null): void {
+  onOwnershipChange(vm: VmOwnership | null): void {
     if (this.settledBy === null) return this.step({ type: 'applied', vm });
     if (vm?.owner === 'a' && vm.migration !== null) this.#world.insist('source', ABORT);
     if (vm !== null && vm.owner !== 'a' && this.#world.guest.copies.source === 'running') {
@@ -81,12 +81,12 @@ export class SourceSide {
   }
 
   #newMachine(isRestored: boolean): SourceMachine {
-    const { records, terms, linkIsUp } = this.#world;
+    const { records, terms: parameters, linkIsUp } = this.#world;
     this.#isResumed = !isRestored && records.source.has('outgoing/m1');
-    const fence = records.source.get('fence/m1')?.value as FenceRecord | undefined;
+    const freezeRecord = records.source.get('fence/m1')?.value as FreezeRecord | undefined;
     return new SourceMachine({
-      terms: isRestored ? { ...terms, verify: 'off' } : terms,
-      isPostcopy: isRestored && (fence?.postcopy ?? false),
+      terms: isRestored ? { ...parameters, verify: 'off' } : parameters,
+      isPostcopy: isRestored && (freezeRecord?.postcopy ?? false),
       self: 'a',
       to: 'b',
       reference: REFERENCE,
@@ -174,9 +174,9 @@ export class SourceSide {
       case 'stopForPostcopy':
       case 'fence':
         return later('fences', () => {
-          const { attempts, loadedAttempt, terms } = this.#world;
-          const isSaid = this.#hasWritten || loadedAttempt === attempts.prepared;
-          if (effect.type === 'fence' && terms.guestKind === 'qemu' && !isSaid) {
+          const { attempts, loadedAttempt, terms: parameters } = this.#world;
+          const isReported = this.#hasWritten || loadedAttempt === attempts.prepared;
+          if (effect.type === 'fence' && parameters.guestKind === 'qemu' && !isReported) {
             guest.violations.push('a QEMU was frozen before it had said all');
           }
           guest.set('source', 'stopped');

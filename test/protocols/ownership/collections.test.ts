@@ -35,7 +35,7 @@ function run(machine: OwnershipMachine, command: BatchCommand): string[] | null 
 
 function copyOf(machine: OwnershipMachine): OwnershipMachine {
   const { initialVoters } = machine.hosts;
-  const copy = new OwnershipMachine({ initialVoters, engine: machine.charter.era.engine });
+  const copy = new OwnershipMachine({ initialVoters, engine: machine.eraVoting.era.engine });
   copy.restore(machine.encode());
   assert.deepEqual(copy.encode(), machine.encode());
   return copy;
@@ -81,7 +81,7 @@ test('a forced recovery invalidates every revision that the lost log may have us
   const unused = copyOf(machine);
   run(machine, batch('a', put('k', '1')));
   for (const each of [machine, unused]) {
-    recover(each, [], { identity: 'cd'.repeat(16), why: '', atMs: 0, doubt: () => null });
+    recover(each, [], { identity: 'cd'.repeat(16), why: '', atMs: 0, markUnconfirmed: () => null });
   }
   assert.deepEqual(run(copyOf(machine), batch('a', put('k', '2', 1))), [`conflict ${2 ** 32 + 2}`]);
   assert.deepEqual(run(copyOf(unused), batch('a', put('k', '2'))), [`written ${2 ** 32 + 1}`]);
@@ -218,7 +218,7 @@ test('the queue keeps a batch until it is closed, and drops cancelled calls', ()
     sequence: 2,
     calls: [third],
     writes: [third.write],
-    heldBack: [],
+    deferredCalls: [],
   });
   const accepted = Array.from({ length: 300 }, () => queue.add(large())).filter(Boolean);
   assert.equal(accepted.length, Math.floor((16 << 20) / 60_001));

@@ -70,7 +70,7 @@ test("a host cannot be removed while it has a VM's last frozen copy, or the disk
   log.stop();
   assert.equal(dismiss('b'), 'hostInUse');
   log.must({ type: 'put', host: 'b', key: `vm/${VM}`, revision: 1, text: null });
-  assert.deepEqual(log.machine.lastCopiesOn('b'), []);
+  assert.deepEqual(log.machine.vmsWithLastCopyOn('b'), []);
   log.must({ type: 'put', host: 'b', key: `vm/${VM}`, revision: 0, text: '{}' });
   assert.equal(dismiss('b', true), 'ok');
 });
@@ -102,9 +102,15 @@ test('VM histories are bounded: unused ones are evicted, and images that do not 
   const limits = { unusedMax: 2, vmImagesSizeMax: 200, imagesSizeMax: 300 };
   const histories = new VmHistories((vm) => vm === 'used', limits);
   const report = (vm: string, length: number) =>
-    histories.ran({ type: 'ran', vm, epoch: 1, host: 'a', images: [image('/'.repeat(length))] });
+    histories.recordRun({
+      type: 'ran',
+      vm,
+      epoch: 1,
+      host: 'a',
+      images: [image('/'.repeat(length))],
+    });
   for (const vm of ['used', 'x', 'y', 'z']) {
-    histories.ownerChanged({
+    histories.onOwnerChanged({
       vm,
       owner: 'a',
       epoch: 1,
@@ -117,7 +123,7 @@ test('VM histories are bounded: unused ones are evicted, and images that do not 
     ['full', null, 'full'],
   );
   assert.equal(histories.get('used')?.unreportedOn, 'a');
-  histories.stopped();
+  histories.onVmStopped();
   assert.equal(histories.get('x'), null);
   assert.equal(report('y', 140), null);
   assert.equal(histories.get('used')?.ranEpoch, 1);

@@ -32,7 +32,7 @@ function refusal(machine: OwnershipMachine, command: OwnershipCommand): string |
   return answer.ok ? null : answer.code;
 }
 
-function seats({ hosts }: OwnershipMachine): string {
+function describeRoles({ hosts }: OwnershipMachine): string {
   return hosts
     .list()
     .map(({ host, number, seat }) => `${host}${number} ${seat}`)
@@ -42,24 +42,24 @@ function seats({ hosts }: OwnershipMachine): string {
 describe('the hosts of a cluster', () => {
   it('start as the initial voters, numbered by position and encoded as in the first release', () => {
     const machine = bootstrapped(register);
-    assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter');
+    assert.equal(describeRoles(machine), 'a1 voter, b2 voter, c3 voter');
     const first = new OwnershipMachine();
     first.apply(register);
     assert.deepEqual(machine.encode(), first.encode());
     const opened = new OwnershipMachine({ initialVoters: ['a', 'b', 'c'] });
     opened.restore(first.encode());
-    assert.equal(seats(opened), 'a1 voter, b2 voter, c3 voter');
+    assert.equal(describeRoles(opened), 'a1 voter, b2 voter, c3 voter');
   });
 
   it('join without a vote, become learners and then voters, under an id that was never used', () => {
     const machine = bootstrapped({ type: 'join', host: 'd' });
     assert.equal(refusal(machine, vote('d')), 'otherSeat');
-    assert.equal(seats(machine), 'a1 voter, b2 voter, c3 voter, d4 none');
+    assert.equal(describeRoles(machine), 'a1 voter, b2 voter, c3 voter, d4 none');
     machine.apply(learner('d'));
     machine.apply(vote('d'));
     machine.apply(dismiss('b'));
     machine.apply({ type: 'join', host: 'b' });
-    assert.equal(seats(machine), 'a1 voter, b5 none, c3 voter, d4 voter');
+    assert.equal(describeRoles(machine), 'a1 voter, b5 none, c3 voter, d4 voter');
   });
 
   it("cannot be removed while they own a VM or are a migration's destination, unless they are fenced", () => {
@@ -95,7 +95,7 @@ describe('the hosts of a cluster', () => {
 
   it('transfer a vote in one log entry, and never remove the last voter', () => {
     const machine = bootstrapped({ type: 'join', host: 'd' }, learner('d', 'a'), vote('d'));
-    assert.equal(seats(machine), 'b2 voter, c3 voter, d4 voter');
+    assert.equal(describeRoles(machine), 'b2 voter, c3 voter, d4 voter');
     machine.apply(dismiss('b'));
     machine.apply(dismiss('c'));
     assert.equal(refusal(machine, dismiss('d')), 'lastVoter');

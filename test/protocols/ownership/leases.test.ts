@@ -13,12 +13,16 @@ import {
 } from '../../../src/ports/ownership/collections.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { identityFrom, isIdentity, nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
+import {
+  clusterIdFromNonce,
+  isIdentity,
+  nonceOf,
+} from '../../../src/protocols/ownership/upgrade.ts';
 import { recover } from '../../../src/protocols/recovery/plan.ts';
 import { LoggedVm } from './logged-vm.ts';
 
 const NO_COMMAND = Uint8Array.of(254);
-const RECOVERY = { identity: 'cd'.repeat(16), why: '', atMs: 0, doubt: () => null };
+const RECOVERY = { identity: 'cd'.repeat(16), why: '', atMs: 0, markUnconfirmed: () => null };
 let sequence = 0;
 
 function command(machine: OwnershipMachine, host: string, change: LeaseChange): LeaseCommand {
@@ -166,7 +170,7 @@ test('leases are enabled by one log entry once every host supports them, and old
   const cluster = machine.upgrade.identity ?? '';
   assert.ok(begin(machine, 'b', false));
   assertUnknown(machine, takeOver(machine, 'a'));
-  assert.deepEqual(machine.upgrade.lackingLeases(), ['b']);
+  assert.deepEqual(machine.upgrade.hostsWithoutLeaseSupport(), ['b']);
   begin(machine, 'b');
   assertUnknown(machine, guarded({ name: 'job', token: 1, cluster }));
   const before = copyOf(machine);
@@ -188,21 +192,21 @@ test('a host with data format 4 can connect only until leases are enabled', () =
     host: 'a',
     start,
     known,
-    keep: idle,
-    seat: idle,
+    storeIntroduction: idle,
+    replicaIdentity: idle,
     send: idle,
     onOutdated: idle,
   });
   gate.watch(log);
-  gate.met('b', encodeIntroduction({ ...known, directoryId: 'b', format: 4 }));
-  gate.met('c', encodeIntroduction({ ...known, directoryId: 'c', format: 5 }));
+  gate.onIntroduction('b', encodeIntroduction({ ...known, directoryId: 'b', format: 4 }));
+  gate.onIntroduction('c', encodeIntroduction({ ...known, directoryId: 'c', format: 5 }));
   assert.equal(gate.refusalOf('b'), null);
   acquire(log.machine, 'a');
   assert.deepEqual([gate.refusalOf('b')?.code, gate.refusalOf('c')], ['ERR_DWCP_VERSION', null]);
 });
 
 test('a valid cluster id is derived from a nonce that carries the lease support marker', () => {
-  assert.ok(isIdentity(identityFrom(nonceOf('a'.repeat(16), 'b'.repeat(16)))));
+  assert.ok(isIdentity(clusterIdFromNonce(nonceOf('a'.repeat(16), 'b'.repeat(16)))));
 });
 
 test('a lease guard is encoded after the batch, so an older release rejects the batch as malformed', () => {
@@ -224,10 +228,13 @@ test('the number of leases is limited, and revoking one frees a slot', () => {
   const { machine } = new LoggedVm();
   for (let at = 0; at < LEASE_LIMITS.leases; at += 1) acquire(machine, at ? 'a' : 'b', `${at}`);
   machine.apply(takeOver(machine, 'c'));
-  assert.deepEqual([machine.leases.get('job'), machine.leases.hasRoomFor('job')], [null, false]);
+  assert.deepEqual(
+    [machine.leases.get('job'), machine.leases.hasCapacityFor('job')],
+    [null, false],
+  );
   acquire(machine, 'c', '1');
   begin(machine, 'b');
-  assert.ok(machine.leases.hasRoomFor('job'));
+  assert.ok(machine.leases.hasCapacityFor('job'));
   acquire(machine, 'c');
   assert.equal(machine.leases.get('0'), null);
 });

@@ -116,20 +116,20 @@ describe('any sequence of ownership commands', () => {
     const verdict = fc.record({ type: fc.constantFrom('commit', 'abort'), migrationId });
     let committed = 0;
     fc.assert(
-      fc.property(fc.array(verdict, { maxLength: 12 }), (wishes) => {
+      fc.property(fc.array(verdict, { maxLength: 12 }), (requests) => {
         const machine = new OwnershipMachine();
         machine.apply({ type: 'register', vm: 'vm1', host: 'a' });
         const verdicts = new Map<string, string>();
-        for (const { type, migrationId: id } of wishes) {
+        for (const { type, migrationId: id } of requests) {
           const { owner, epoch: under } = machine.get('vm1') ?? { owner: 'a', epoch: 1 };
           const to = owner === 'a' ? 'b' : 'a';
-          const terms = { vm: 'vm1', epoch: under, migrationId: `${under}-${id}` };
-          machine.apply({ type: 'prepare', ...terms, from: owner, to });
-          const { ok } = machine.apply({ type, ...terms, host: to, reason: 'because' });
+          const parameters = { vm: 'vm1', epoch: under, migrationId: `${under}-${id}` };
+          machine.apply({ type: 'prepare', ...parameters, from: owner, to });
+          const { ok } = machine.apply({ type, ...parameters, host: to, reason: 'because' });
           if (!ok) continue;
           if (type === 'commit') committed += 1;
-          assert.equal(verdicts.get(terms.migrationId) ?? type, type);
-          verdicts.set(terms.migrationId, type);
+          assert.equal(verdicts.get(parameters.migrationId) ?? type, type);
+          verdicts.set(parameters.migrationId, type);
         }
       }),
       RUNS,

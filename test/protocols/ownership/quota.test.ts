@@ -1,7 +1,7 @@
 /** The size of all documents is a rule of the log, so it must change at one entry on every host. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { refusalOf } from '../../../src/actors/era/motions.ts';
+import { refusalOf } from '../../../src/actors/era/proposals.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { nonceOf } from '../../../src/protocols/ownership/upgrade.ts';
 
@@ -14,7 +14,7 @@ function mixed(): OwnershipMachine {
   machine.apply({ type: 'begin', host: 'a', bootCount: 1, nonce: nonceOf('a', '1') });
   machine.apply({ type: 'begin', host: 'b', bootCount: 1, nonce: nonceOf('b', '1').slice(0, -3) });
   machine.apply(UPGRADE);
-  assert.deepEqual([machine.isUpgraded, machine.upgrade.waitsFor()], [true, ['b']]);
+  assert.deepEqual([machine.isUpgraded, machine.upgrade.hostsBlockingUpgrade()], [true, ['b']]);
   return machine;
 }
 

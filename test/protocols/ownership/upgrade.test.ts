@@ -32,7 +32,7 @@ test('the upgrade waits for a voter that never started, and for one of an older 
   const machine = begun(['a', 'b', 'c']);
   assertIgnored(machine);
   begin(machine, 'd', 1, `${UPGRADED_MARK}3f`);
-  assert.deepEqual(machine.upgrade.waitsFor(), ['d']);
+  assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['d']);
   assertIgnored(machine);
   begin(machine, 'd', 2, nonceOf('d', '2'));
   assert.equal(machine.apply(UPGRADE).ok, true);
@@ -43,21 +43,21 @@ test('the upgrade waits for a host that joined but never started, and for one th
   const machine = begun(INITIAL_VOTERS);
   machine.apply({ type: 'join', host: 'e' });
   begin(machine, 'b', 2, `${UPGRADED_MARK}3f`);
-  assert.deepEqual(machine.upgrade.waitsFor(), ['b', 'e']);
+  assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['b', 'e']);
   assertIgnored(machine);
 });
 
 test('older releases read a boot nonce of this format as support for documents', () => {
-  assert.deepEqual(begun(INITIAL_VOTERS).notUpgraded(), []);
+  assert.deepEqual(begun(INITIAL_VOTERS).hostsNotUpgraded(), []);
 });
 
 test('an upgrade on behalf of another host, or after the end of an era, is treated as an unknown command', () => {
   const wary = begun(INITIAL_VOTERS, 'pbft');
   assertIgnored(wary, (bytes) => new AuthorCheck(wary).execute(bytes, 'b'));
-  const motion = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
+  const proposal = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
   for (const host of INITIAL_VOTERS)
-    wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion });
-  assert.notEqual(wary.charter.carried, null);
+    wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion: proposal });
+  assert.notEqual(wary.eraVoting.passedProposal, null);
   assertIgnored(wary);
 });
 

@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { courtOf } from '../../../sim/checkers/pbft/court.ts';
 import { PbftWatch } from '../../../sim/checkers/pbft/watch.ts';
 import { PbftGroup } from '../../../sim/pbft/group.ts';
-import { said } from '../../../sim/pbft/liars.ts';
-import { judge } from '../../../src/protocols/pbft/evidence/evidence.ts';
-import { culprits } from '../../../src/protocols/pbft/evidence/forensics.ts';
+import { signedMessage } from '../../../sim/pbft/liars.ts';
+import { evaluateProof } from '../../../src/protocols/pbft/evidence/evidence.ts';
+import { findFaultyReplicas } from '../../../src/protocols/pbft/evidence/forensics.ts';
 import type { Certificate, Effect, Signed, Vote } from '../../../src/protocols/pbft/types.ts';
 
 const court = courtOf(4);
@@ -19,7 +19,7 @@ const rival: Vote = { ...vote, digest: 'b'.repeat(64) };
 function certificate(kind: 'prepare' | 'commit', vote: Vote, signers: number[]): Certificate {
   const signatures = signers.map((member) => {
     const type = kind === 'prepare' && member === vote.view ? 'prePrepare' : kind;
-    return { member, signature: said(member, { type, vote }).signed.signature };
+    return { member, signature: signedMessage(member, { type, vote }).signed.signature };
   });
   return { vote, signatures };
 }
@@ -30,15 +30,17 @@ const prepared = certificate('prepare', vote, [1, 2, 3]);
 const preparedRival = certificate('prepare', rival, [1, 2, 4]);
 
 function viewChange(member: number, ...prepared: Certificate[]): Signed {
-  return said(member, { type: 'viewChange', view: 4, stable: null, prepared }).signed;
+  return signedMessage(member, { type: 'viewChange', view: 4, stable: null, prepared }).signed;
 }
 
 function newView(...viewChanges: Signed[]): Signed {
-  return said(4, { type: 'newView', view: 4, viewChanges }).signed;
+  return signedMessage(4, { type: 'newView', view: 4, viewChanges }).signed;
 }
 
 function verdicts(other: Certificate, ...newViews: Signed[]): string[] {
-  return culprits(court, other, ran, newViews).map((each) => `${each.accused}: ${each.offence}`);
+  return findFaultyReplicas(court, other, ran, newViews).map(
+    (each) => `${each.accused}: ${each.offence}`,
+  );
 }
 
 test('a fork within a view convicts the members that committed both batches', () => {
@@ -58,19 +60,23 @@ test('a fork caused by a conflicting certificate convicts its signers, not the m
 });
 
 test("a VIEW-CHANGE whose certificate conflicts with the sender's own commit is judged a forgotten commit", () => {
-  const commit = said(2, { type: 'commit', vote }).signed;
-  assert.equal(judge(court, [commit, viewChange(2, preparedRival)])?.offence, 'forgotten commit');
-  assert.equal(judge(court, [commit, viewChange(2, prepared)]), null);
+  const commit = signedMessage(2, { type: 'commit', vote }).signed;
+  assert.equal(
+    evaluateProof(court, [commit, viewChange(2, preparedRival)])?.offence,
+    'forgotten commit',
+  );
+  assert.equal(evaluateProof(court, [commit, viewChange(2, prepared)]), null);
 });
 
 test('a member convicts another that prepares one batch and commits a second in the same view', () => {
   const offencesAfter = (committed: Vote): string[] => {
     const group = new PbftGroup({ cores: [1, 2, 3, 4], members: 4, seed: 1 });
-    const words = [
-      said(2, { type: 'prepare', vote }),
-      said(2, { type: 'commit', vote: committed }),
+    const statements = [
+      signedMessage(2, { type: 'prepare', vote }),
+      signedMessage(2, { type: 'commit', vote: committed }),
     ];
-    for (const message of words) group.step(group.core(3), { type: 'message', from: 2, message });
+    for (const message of statements)
+      group.step(group.core(3), { type: 'message', from: 2, message });
     group.run(10_000);
     return group.core(4).convictions.map(({ offence }) => offence);
   };

@@ -2,20 +2,24 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PbftGroup } from '../../../sim/pbft/group.ts';
-import { said } from '../../../sim/pbft/liars.ts';
+import { signedMessage } from '../../../sim/pbft/liars.ts';
 import { sha256 } from '../../../sim/pbft/signing.ts';
 import { encodeBatch } from '../../../src/protocols/pbft/batch.ts';
-import type { Message, Said } from '../../../src/protocols/pbft/types.ts';
+import type { Message, StatementMessage } from '../../../src/protocols/pbft/types.ts';
 
 const FOUR = { cores: [1, 2, 3, 4], members: 4, seed: 1 };
 
 /** A proposal by member 2 that contains its own request. */
-function proposal(view: number, sequence: number, number: number): Said & { digest: string } {
-  const batch = encodeBatch([said(2, { type: 'request', number, operations: [] }).signed]);
+function proposal(
+  view: number,
+  sequence: number,
+  number: number,
+): StatementMessage & { digest: string } {
+  const batch = encodeBatch([signedMessage(2, { type: 'request', number, operations: [] }).signed]);
   const digest = sha256(batch);
   return {
     digest,
-    ...said(2, { type: 'prePrepare', vote: { view, sequence, digest } }, { batch }),
+    ...signedMessage(2, { type: 'prePrepare', vote: { view, sequence, digest } }, { batch }),
   };
 }
 
@@ -30,7 +34,7 @@ test('a new primary gets no vote for a sequence number below the checkpoint of i
   const vote = { view: 0, sequence: 16, digest: 'a'.repeat(64) };
   const signatures = [1, 2, 3].map((member) => ({
     member,
-    signature: said(member, { type: 'checkpoint', vote }).signed.signature,
+    signature: signedMessage(member, { type: 'checkpoint', vote }).signed.signature,
   }));
   const leaving = {
     type: 'viewChange',
@@ -38,8 +42,8 @@ test('a new primary gets no vote for a sequence number below the checkpoint of i
     stable: { vote, signatures },
     prepared: [],
   } as const;
-  const viewChanges = [1, 2, 3].map((member) => said(member, leaving).signed);
-  tell(group, said(2, { type: 'newView', view: 2, viewChanges }));
+  const viewChanges = [1, 2, 3].map((member) => signedMessage(member, leaving).signed);
+  tell(group, signedMessage(2, { type: 'newView', view: 2, viewChanges }));
   for (const sequence of [1, 16, 17]) tell(group, proposal(2, sequence, 1));
   const accepted = group
     .core(4)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PbftGroup } from '../../../sim/pbft/group.ts';
-import { equivocating, said, selective } from '../../../sim/pbft/liars.ts';
+import { equivocating, selective, signedMessage } from '../../../sim/pbft/liars.ts';
 import { runChaos } from './chaos.ts';
 
 test('a primary that sends conflicting proposals is convicted by all other members, and replaced', () => {
@@ -53,9 +53,9 @@ test('signatures of a non-voting host never count toward a quorum', () => {
   const group = new PbftGroup({ cores: [1, 2, 3, 4, 5, 6, 7], members: 4, seed: 1 });
   const core = group.core(3);
   const leaving = [5, 6, 7].map((host) =>
-    said(host, { type: 'viewChange', view: 2, stable: null, prepared: [] }),
+    signedMessage(host, { type: 'viewChange', view: 2, stable: null, prepared: [] }),
   );
-  const newView = said(2, {
+  const newView = signedMessage(2, {
     type: 'newView',
     view: 2,
     viewChanges: leaving.map(({ signed }) => signed),

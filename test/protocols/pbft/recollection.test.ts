@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type GroupOptions, PbftGroup } from '../../../sim/pbft/group.ts';
-import { said } from '../../../sim/pbft/liars.ts';
+import { signedMessage } from '../../../sim/pbft/liars.ts';
 
 const FOUR: GroupOptions = { cores: [1, 2, 3, 4], members: 4, seed: 1 };
 
@@ -41,7 +41,12 @@ for (const [what, member, batches, restarted] of [
 }
 
 test('a forged reminder of a forgotten vote does not stop any member from voting', () => {
-  const { statement } = said(4, { type: 'viewChange', view: 9, stable: null, prepared: [] }).signed;
+  const { statement } = signedMessage(4, {
+    type: 'viewChange',
+    view: 9,
+    stable: null,
+    prepared: [],
+  }).signed;
   const signed = { statement, signature: new Uint8Array(64) };
   const group = new PbftGroup(FOUR);
   const core = group.core(4);

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { conflict } from '../../../src/protocols/placement/conflict.ts';
-import { Judge } from '../../../src/protocols/placement/judge.ts';
+import { PlacementChecker } from '../../../src/protocols/placement/checker.ts';
+import { smallestConflictingRuleSet } from '../../../src/protocols/placement/conflict.ts';
 import { uncoveredHosts } from '../../../src/protocols/placement/reserve.ts';
 import { cluster, host, planned, vm } from './scene.ts';
 
@@ -14,17 +14,20 @@ const size = fc.integer({ min: 1, max: 7 });
 
 function fitsSomehow([first, ...rest]: readonly number[], free: readonly number[]): boolean {
   if (first === undefined) return true;
-  return free.some((room, at) => room >= first && fitsSomehow(rest, free.with(at, room - first)));
+  return free.some(
+    (freeCapacity, at) =>
+      freeCapacity >= first && fitsSomehow(rest, free.with(at, freeCapacity - first)),
+  );
 }
 
 function groupOf(sizes: readonly (readonly number[])[], free: readonly number[]) {
   return cluster(
-    free.map((room, at) => {
+    free.map((freeCapacity, at) => {
       const own = sizes[at] ?? [];
       const vms = own.map((gib, number) => vm(`v${at}.${number}`, gib));
       return host(
         `h${at}`,
-        own.reduce((sum, gib) => sum + gib, room),
+        own.reduce((sum, gib) => sum + gib, freeCapacity),
         { vms },
       );
     }),
@@ -37,8 +40,11 @@ test('with 4 hosts and 8 VMs, exactly the hosts whose VMs fit nowhere else lack 
   const property = fc.property(placed, exactly(4, fc.nat(9)), (vms, free) => {
     const sizes = HOSTS.map((at) => vms.filter(([on]) => on === at).map(([, gib]) => gib));
     const expected = HOSTS.filter((at) => !fitsSomehow(sizes[at] ?? [], free.with(at, 0)));
-    const terms = { protectedHosts: HOSTS, mayRestart: () => true };
-    assert.deepEqual(uncoveredHosts(new Judge(groupOf(sizes, free)).evaluator, terms), expected);
+    const parameters = { protectedHosts: HOSTS, mayRestart: () => true };
+    assert.deepEqual(
+      uncoveredHosts(new PlacementChecker(groupOf(sizes, free)).evaluator, parameters),
+      expected,
+    );
     counts.add(expected.length);
   });
   fc.assert(property, { seed: 18, numRuns: 500 });
@@ -50,9 +56,9 @@ test('8 VMs are evacuated from a host even if they fill the other three hosts ex
   const property = fc.property(placed, (vms) => {
     const free = HOSTS.map((at) => vms.reduce((sum, [on, gib]) => sum + (on === at ? gib : 0), 0));
     const group = groupOf([vms.map(([, gib]) => gib)], free);
-    const { moves } = planned(group, { type: 'evacuate', subject: 'h0' });
+    const { moves: migrations } = planned(group, { type: 'evacuate', subject: 'h0' });
     for (const { name, memoryBytes } of group.hosts.slice(1)) {
-      const arriving = moves.filter(({ to }) => to === name);
+      const arriving = migrations.filter(({ to }) => to === name);
       assert.equal(
         arriving.reduce((sum, each) => sum + each.memoryBytes, 0),
         memoryBytes,
@@ -68,7 +74,7 @@ test('a reported conflict is minimal: no smaller set of rules excludes every hos
   const property = fc.property(fc.array(fc.subarray(names, { minLength: 1 })), (hosts) => {
     const forbids = (set: readonly string[]): boolean =>
       hosts.every((broken) => broken.some((name) => set.includes(name)));
-    const found = conflict(
+    const found = smallestConflictingRuleSet(
       hosts.flatMap((broken, at) =>
         broken.map((name) => ({ host: `h${at}`, rule: 'label', name, reason: '' }) as const),
       ),

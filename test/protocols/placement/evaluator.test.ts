@@ -6,14 +6,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { Evaluator } from '../../../src/protocols/placement/evaluator.ts';
-import type { Problem, Tie } from '../../../src/protocols/placement/problem.ts';
+import type { AffinityConstraint, Problem } from '../../../src/protocols/placement/problem.ts';
 
 const HOSTS = 4;
 const RULES = ['allowed', 'room', 'apart', 'together', 'spread', 'near'] as const;
 
 /** How often each rule is broken when the VMs are on `hosts`. */
 function broken(problem: Problem, hosts: readonly number[]): Record<string, number> {
-  const { vms, resources, ties } = problem;
+  const { vms, resources, affinities } = problem;
   const count: Record<string, number> = Object.fromEntries(RULES.map((rule) => [rule, 0]));
   const add = (rule: string, by: number): void => {
     count[rule] = (count[rule] ?? 0) + by;
@@ -28,11 +28,11 @@ function broken(problem: Problem, hosts: readonly number[]): Record<string, numb
       if (taken > (capacity[resource] ?? 0)) add('room', 1);
     }
   }
-  for (const tie of ties) add(tie.type, brokenTie(tie, hosts));
+  for (const tie of affinities) add(tie.type, brokenTie(tie, hosts));
   return count;
 }
 
-function brokenTie(tie: Tie, hosts: readonly number[]): number {
+function brokenTie(tie: AffinityConstraint, hosts: readonly number[]): number {
   const zonesOf = (vms: readonly number[]) => vms.map((vm) => tie.zones[hosts[vm] ?? 0] ?? 0);
   const used = zonesOf(tie.members);
   const zones = [...new Set(used)];
@@ -55,7 +55,7 @@ function brokenTie(tie: Tie, hosts: readonly number[]): number {
  * migrations.
  */
 function cost(problem: Problem, hosts: readonly number[]): number {
-  const { vms, resources, balances, moveCosts } = problem;
+  const { vms, resources, balances, migrationCosts } = problem;
   let sum = 0;
   for (const [host, { capacity, safety }] of problem.hosts.entries()) {
     const load = resources.map((_, at) =>
@@ -69,12 +69,15 @@ function cost(problem: Problem, hosts: readonly number[]): number {
       sum += weight * Math.max(0, target * (free[against] ?? 0) - (free[of] ?? 0));
     }
   }
-  const moved = vms.filter(({ host }, vm) => hosts[vm] !== host);
-  const services = moved.map(({ service }) => moved.filter((vm) => vm.service === service).length);
-  sum += moveCosts.perService * Math.max(0, ...services);
+  const migratedVms = vms.filter(({ host }, vm) => hosts[vm] !== host);
+  const services = migratedVms.map(
+    ({ service }) => migratedVms.filter((vm) => vm.service === service).length,
+  );
+  sum += migrationCosts.perService * Math.max(0, ...services);
   for (const [vm, { host, moveCost }] of vms.entries()) {
     const now = hosts[vm] ?? 0;
-    if (now !== host) sum += moveCost * moveCosts.perVm + (moveCosts.between?.[host]?.[now] ?? 0);
+    if (now !== host)
+      sum += moveCost * migrationCosts.perVm + (migrationCosts.between?.[host]?.[now] ?? 0);
   }
   return sum;
 }
@@ -82,7 +85,7 @@ function cost(problem: Problem, hosts: readonly number[]): number {
 const host = fc.nat(HOSTS - 1);
 const zones = fc.constantFrom([0, 1, 2, 3], [0, 0, 1, 1], [0, 1, 1, 1]);
 
-function tieOf(vmCount: number): fc.Arbitrary<Tie> {
+function tieOf(vmCount: number): fc.Arbitrary<AffinityConstraint> {
   const some = fc.uniqueArray(fc.nat(vmCount - 1), { minLength: 1 });
   return fc.record({
     zones: zones.map((each) => Int32Array.from(each)),
@@ -91,7 +94,7 @@ function tieOf(vmCount: number): fc.Arbitrary<Tie> {
     type: fc.constantFrom('apart', 'together', 'spread', 'near'),
     most: fc.integer({ min: 1, max: 2 }),
     least: fc.integer({ min: 1, max: 3 }),
-  }) as fc.Arbitrary<Tie>;
+  }) as fc.Arbitrary<AffinityConstraint>;
 }
 
 function problemOf(vmCount: number): fc.Arbitrary<Problem> {
@@ -115,9 +118,9 @@ function problemOf(vmCount: number): fc.Arbitrary<Problem> {
       maxLength: HOSTS,
     }),
     vms: fc.array(vm, { minLength: vmCount, maxLength: vmCount }),
-    ties: fc.array(tieOf(vmCount), { maxLength: 3 }),
+    affinities: fc.array(tieOf(vmCount), { maxLength: 3 }),
     balances: fc.constantFrom([], [{ against: 0, of: 1, target: 2, weight: 3 }]),
-    moveCosts: fc.record({
+    migrationCosts: fc.record({
       perVm: fc.nat(3),
       perService: fc.nat(9),
       between: fc.option(fc.array(row, { minLength: HOSTS, maxLength: HOSTS })),
@@ -143,7 +146,7 @@ test("every placement in a tiny cluster is evaluated as each rule's definition r
       const [only] = rules;
       if (rules.length === 1 && only !== undefined) decided.set(only, (decided.get(only) ?? 0) + 1);
       const sum = RULES.reduce((all, rule) => all + (expected[rule] ?? 0), 0);
-      assert.equal(evaluator.broken, sum);
+      assert.equal(evaluator.violationCount, sum);
       assert.equal(evaluator.cost, cost(problem, hosts));
     }
   });
@@ -162,8 +165,8 @@ test('with eight VMs, a migration from a valid placement is refused exactly when
       const after = hosts.with(vm, to);
       const wouldBreak = broken(problem, after);
       const rules = RULES.filter((rule) => (wouldBreak[rule] ?? 0) > 0);
-      const isLegal = evaluator.broken === 0;
-      const breaches = evaluator.breaches(vm, to).map(({ type }) => type as string);
+      const isLegal = evaluator.violationCount === 0;
+      const breaches = evaluator.violationsOn(vm, to).map(({ type }) => type as string);
       if (isLegal) {
         assert.deepEqual([...new Set(breaches)].sort(), [...rules].sort());
         for (const rule of breaches) seen.add(rule);

@@ -3,12 +3,12 @@ import { test } from 'node:test';
 import type { PlacementProblem } from '../../../src/ports/placement.ts';
 import {
   type HeldMigration,
-  type OrderedMove,
+  type OrderedMigration,
   Orders,
 } from '../../../src/protocols/placement/plans/orders.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
 
-const MOVE: OrderedMove = {
+const MIGRATION: OrderedMigration = {
   planId: 'p',
   operator: 'ann',
   vm: 'v',
@@ -41,19 +41,20 @@ class Source {
     difference: () => this.difference,
   });
 
-  order(change: Partial<OrderedMove> = {}, planner = 'c'): string {
-    const move = { ...MOVE, ...change };
-    const { effects, report } = this.#orders.step({ type: 'order', move, planner });
+  order(change: Partial<OrderedMigration> = {}, planner = 'c'): string {
+    const migration = { ...MIGRATION, ...change };
+    const { effects, report } = this.#orders.step({ type: 'order', migration, planner });
     return [...effects, report].map(({ type }) => type).join(' ');
   }
 
   report(): unknown {
-    return this.#orders.step({ type: 'order', move: MOVE, planner: 'c' }).report;
+    return this.#orders.step({ type: 'order', migration: MIGRATION, planner: 'c' }).report;
   }
 
   end(code?: ErrorCode): string {
     const outcome = code ? failed(new DwcpError(code, '')) : succeeded(null);
-    return this.#orders.step({ type: 'ended', move: MOVE, planner: 'c', outcome }).report.type;
+    return this.#orders.step({ type: 'ended', migration: MIGRATION, planner: 'c', outcome }).report
+      .type;
   }
 }
 
@@ -87,7 +88,7 @@ test('a changed bandwidth share is applied once, and a withdrawn order cancels i
   const source = new Source();
   source.order();
   source.guest = { migrationId: 'm' };
-  const twice = (change: Partial<OrderedMove>) => [source.order(change), source.order(change)];
+  const twice = (change: Partial<OrderedMigration>) => [source.order(change), source.order(change)];
   assert.deepEqual(twice({ maxBandwidth: 5 }), ['limit moving', 'moving']);
   assert.deepEqual(twice({ isWithdrawn: true }), ['cancel moving', 'moving']);
 });

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PlanGoal } from '../../../src/ports/placement.ts';
-import type { Cluster, Way } from '../../../src/protocols/placement/cluster.ts';
+import type { Cluster, MigrationRoute } from '../../../src/protocols/placement/cluster.ts';
 import { type PlannedSteps, plan } from '../../../src/protocols/placement/planning.ts';
 import {
-  CHECKS_AT_ONCE,
   type CheckReport,
+  CONCURRENT_CHECKS_MAX,
   PlanChecks,
 } from '../../../src/protocols/placement/plans/plan-checks.ts';
 import { cluster, GIB, host, link, vm } from './scene.ts';
@@ -15,8 +15,8 @@ const REFUSED: CheckReport = {
   type: 'refused',
   problem: { code: 'ERR_DWCP_LOCAL_DISK', message: 'no such disc', hint: null },
 };
-const passed = (gib: number, roomGib: number): CheckReport => {
-  const space = { neededBytes: gib * GIB, roomBytes: roomGib * GIB };
+const passed = (gib: number, freeGib: number): CheckReport => {
+  const space = { neededBytes: gib * GIB, roomBytes: freeGib * GIB };
   return { type: 'passed', diskBytes: gib * GIB, space };
 };
 
@@ -30,17 +30,17 @@ function hosts(vmCount: number, others: readonly string[]): Cluster {
 function checked(
   goal: PlanGoal,
   group: Cluster,
-  answer: (way: Way) => CheckReport | null,
+  answer: (way: MigrationRoute) => CheckReport | null,
   below: (count: number) => number = () => 0,
 ): PlannedSteps {
   const checks = new PlanChecks(goal, group, plan(goal, group) ?? assert.fail());
-  const pending: Way[] = [];
+  const pending: MigrationRoute[] = [];
   for (let effects = checks.step({ type: 'begin' }); ; ) {
     for (const effect of effects) {
       if (effect.type === 'propose') return effect.planned;
       pending.push(effect.way);
     }
-    assert.ok(pending.length <= CHECKS_AT_ONCE);
+    assert.ok(pending.length <= CONCURRENT_CHECKS_MAX);
     const [way] = pending.splice(below(pending.length), 1);
     const report = way === undefined ? null : answer(way);
     if (way === undefined) effects = checks.step({ type: 'timeout' });
@@ -60,11 +60,11 @@ test('for random seeds, a plan has only migrations that passed their checks, fit
       state = (state * 48_271) % 2_147_483_647;
       return state % Math.max(1, count);
     };
-    const [count, roomGib, isLossy] = [1 + below(12), 2 + below(12), below(4) === 0];
+    const [count, freeGib, isLossy] = [1 + below(12), 2 + below(12), below(4) === 0];
     const told = new Map<string, CheckReport | null>();
-    const answer = ({ vm: name, to }: Way): CheckReport | null => {
+    const answer = ({ vm: name, to }: MigrationRoute): CheckReport | null => {
       assert.ok(!told.has(`${name} ${to}`), `seed ${seed} checks a migration once`);
-      const report = below(3) === 0 ? REFUSED : passed(2, roomGib);
+      const report = below(3) === 0 ? REFUSED : passed(2, freeGib);
       told.set(`${name} ${to}`, isLossy && below(4) === 0 ? null : report);
       return told.get(`${name} ${to}`) ?? null;
     };
@@ -77,7 +77,7 @@ test('for random seeds, a plan has only migrations that passed their checks, fit
     }
     for (const name of others) {
       const sure = steps.filter(({ to, problem }) => to === name && problem === undefined);
-      assert.ok(sure.length * 2 <= roomGib, `seed ${seed}`);
+      assert.ok(sure.length * 2 <= freeGib, `seed ${seed}`);
     }
     for (const { refusals } of stays)
       assert.deepEqual(

@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unholdable } from '../../../src/protocols/migration/unholdable.ts';
+import { cannotHoldError } from '../../../src/protocols/migration/unholdable.ts';
 import type { HostFacts } from '../../../src/protocols/placement/cluster.ts';
-import { type MoveReport, PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
+import {
+  type PlannedMigrationReport,
+  PlanRun,
+} from '../../../src/protocols/placement/plans/plan-run.ts';
 import { cluster, host, planned, vm } from './scene.ts';
 
-const HOLDING: MoveReport = { type: 'moving', hold: { downtimeMs: 7 } };
+const HOLDING: PlannedMigrationReport = { type: 'moving', hold: { downtimeMs: 7 } };
 
 /** A held evacuation of two VMs from a to b, which has room for exactly those. */
 class Evacuation {
@@ -27,7 +30,7 @@ class Evacuation {
     return orders.map((order) => `${order.vm} ${order.hold}`).join(', ');
   }
 
-  report(name: string, report: MoveReport): void {
+  report(name: string, report: PlannedMigrationReport): void {
     this.run.step({ type: 'report', vm: name, report });
   }
 }
@@ -38,11 +41,11 @@ test('a plan copies VMs one at a time, holds them all before switchover, then sw
   plan.report('v1', HOLDING);
   plan.destination = host('b', 1, { heldCopies: { v1: vm('v1', 1).memoryBytes } });
   assert.equal(plan.beat(), 'v1 keep, v2 keep', 'the reservation is not counted twice');
-  assert.equal(plan.run.shown.isHolding, undefined);
+  assert.equal(plan.run.displayedPlan.isHolding, undefined);
   plan.report('v2', HOLDING);
   plan.beat();
-  assert.equal(plan.run.shown.isHolding, true);
-  assert.deepEqual(plan.run.shown.moves[1]?.hold, { downtimeMs: 7 });
+  assert.equal(plan.run.displayedPlan.isHolding, true);
+  assert.deepEqual(plan.run.displayedPlan.moves[1]?.hold, { downtimeMs: 7 });
   plan.run.step({ type: 'cutover' });
   assert.equal(plan.beat(), 'v1 cutover, v2 keep');
   plan.report('v1', { type: 'moved' });
@@ -52,7 +55,7 @@ test('a plan copies VMs one at a time, holds them all before switchover, then sw
 test('a VM that cannot be held, or is on an older release, starts migrating only at the cutover', () => {
   const plan = new Evacuation();
   plan.beat();
-  plan.report('v1', { type: 'failed', problem: unholdable('v1', 'its RAM is private') });
+  plan.report('v1', { type: 'failed', problem: cannotHoldError('v1', 'its RAM is private') });
   assert.equal(plan.beat(), 'v2 keep');
   plan.report('v2', HOLDING);
   plan.run.step({ type: 'cutover' });
@@ -61,7 +64,7 @@ test('a VM that cannot be held, or is on an older release, starts migrating only
   assert.equal(plan.beat(), 'v1 cutover');
 
   const older = new Evacuation(false);
-  assert.deepEqual([older.beat(), older.beat(), older.run.shown.isHolding], ['', '', true]);
+  assert.deepEqual([older.beat(), older.beat(), older.run.displayedPlan.isHolding], ['', '', true]);
   older.run.step({ type: 'cutover' });
   assert.equal(older.beat(), 'v1 cutover');
 });
@@ -74,6 +77,9 @@ test('stopping a held plan cancels its migrations', () => {
   assert.equal(plan.beat(), 'v1 cancel');
   const problem = { code: 'ERR_DWCP_CANCELLED', message: '', hint: null };
   plan.report('v1', { type: 'failed', problem });
-  const { state, moves } = plan.run.plan;
-  assert.deepEqual([state, ...moves.map((move) => move.state)], ['ended', 'stopped', 'stopped']);
+  const { state, moves: migrations } = plan.run.plan;
+  assert.deepEqual(
+    [state, ...migrations.map((migration) => migration.state)],
+    ['ended', 'stopped', 'stopped'],
+  );
 });

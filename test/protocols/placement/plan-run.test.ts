@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
-import { cluster, host, move, planned, vm } from './scene.ts';
+import { cluster, host, migrationFacts, planned, vm } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 
@@ -21,7 +21,7 @@ test('a link runs one migration at a time, and each is checked again before it s
   assert.deepEqual(run.step({ type: 'beat', nowUs: 1, cluster: now }), []);
   run.step({ type: 'beat', nowUs: 2_000_000, cluster: now });
   assert.equal(run.plan.state, 'ended');
-  const last = run.plan.moves.find((move) => move.vm === 'v1');
+  const last = run.plan.moves.find((migration) => migration.vm === 'v1');
   const why = '"v1" can no longer migrate to "b": the VM needs 1.0 GiB, and 0 B are free';
   assert.equal(last?.problem?.message, why);
 });
@@ -30,13 +30,13 @@ test('migrations from an unresponsive source fail with that reason, unless the V
   const vms = [vm('v1', 1), vm('v2', 1)];
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
-  const gone = { ...cluster([host('b', 3, { vms: [vm('v2', 1)] })]), silent: ['a'] };
+  const gone = { ...cluster([host('b', 3, { vms: [vm('v2', 1)] })]), unresponsiveHosts: ['a'] };
   run.step({ type: 'beat', nowUs: 0, cluster: gone });
   assert.equal(run.plan.state, 'running');
   run.step({ type: 'beat', nowUs: 60_000_000, cluster: gone });
   assert.equal(run.plan.state, 'ended');
   assert.deepEqual(
-    run.plan.moves.map((move) => [move.vm, move.problem?.code ?? move.state]),
+    run.plan.moves.map((migration) => [migration.vm, migration.problem?.code ?? migration.state]),
     [
       ['v1', 'ERR_DWCP_PEER_UNREACHABLE'],
       ['v2', 'moved'],
@@ -49,7 +49,7 @@ test('a source that falls silent after the switchover gets time to report its ve
   const before = cluster([host('a', 9, { vms }), host('b', 3)]);
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
   run.step({ type: 'beat', nowUs: 0, cluster: before });
-  const silent = { ...cluster([host('b', 3, { vms })]), silent: ['a'] };
+  const silent = { ...cluster([host('b', 3, { vms })]), unresponsiveHosts: ['a'] };
   run.step({ type: 'beat', nowUs: 1, cluster: silent });
   assert.equal(run.plan.moves[0]?.state, 'moving');
   run.step({ type: 'beat', nowUs: 15_000_001, cluster: silent });
@@ -58,7 +58,7 @@ test('a source that falls silent after the switchover gets time to report its ve
 });
 
 test('a plan waits only a limited time for the still-open migration that delivered its VM', () => {
-  const open = move('v1', 'c', 'a');
+  const open = migrationFacts('v1', 'c', 'a');
   const hosts = [host('a', 9, { vms: [vm('v1', 1)] }), host('b', 3)];
   const run = PlanRun.begin(planned(cluster(hosts), EMPTY_A), 'ann');
   const stuck = { ...cluster([...hosts, host('c', 0, { moves: [open] })]), ownerOf: () => 'a' };
@@ -144,7 +144,7 @@ test('a replica VM does not start migrating to a host that another replica is mi
   const c = host('c', 9, { vms: [vm('w2', 1)] });
   const before = cluster([...hosts, c], { w1: apart, w2: apart });
   const run = PlanRun.begin(planned(before, EMPTY_A), 'ann');
-  const now = { ...before, hosts: [...hosts, { ...c, moves: [move('w2', 'c', 'b')] }] };
+  const now = { ...before, hosts: [...hosts, { ...c, moves: [migrationFacts('w2', 'c', 'b')] }] };
   assert.equal(run.step({ type: 'beat', nowUs: 0, cluster: now }).length, 0);
   assert.equal(run.step({ type: 'beat', nowUs: 1, cluster: before }).length, 1);
 });

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { machineNeeds } from '../../../src/actors/placement/own-facts.ts';
-import { Judge } from '../../../src/protocols/placement/judge.ts';
+import { PlacementChecker } from '../../../src/protocols/placement/checker.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';
 import { PlanTable } from '../../../src/protocols/placement/plans/plan-table.ts';
-import { verdicts } from '../../../src/protocols/placement/verdicts.ts';
+import { rankHosts } from '../../../src/protocols/placement/verdicts.ts';
 import { cluster, host, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
@@ -21,7 +21,7 @@ test('for an unplaceable VM, the plan names the rule that excludes each host and
   const b = host('b', 3, { labels: { region: 'de' } });
   const c = host('c', 9, { labels: { region: 'us' } });
   const rules = { v1: { requires: { region: ['de', 'fr'] } } };
-  const group = { ...cluster([host('a', 9, { vms }), b, c], rules), silent: ['d'] };
+  const group = { ...cluster([host('a', 9, { vms }), b, c], rules), unresponsiveHosts: ['d'] };
   assert.deepEqual(planned(group, EMPTY_A).stays, [
     {
       vm: 'v1',
@@ -50,7 +50,7 @@ test('replica VMs stay on separate hosts, and an affinity group migrates togethe
   ];
   const rules = { w1: apart, w2: apart, d1: together, d2: together };
   const plan = planned(cluster(hosts, rules), EMPTY_A);
-  const targets = Object.fromEntries(plan.moves.map((move) => [move.vm, move.to]));
+  const targets = Object.fromEntries(plan.moves.map((migration) => [migration.vm, migration.to]));
   assert.equal(targets['w1'], 'c');
   assert.ok(targets['d1'] !== undefined && targets['d1'] === targets['d2']);
 });
@@ -83,8 +83,8 @@ test('the placement verdicts for a VM name each kind of rule that applies', () =
     ],
     { v1: { near: { z: 5 } } },
   );
-  const judge = new Judge(group);
-  const found = verdicts(judge.vm('v1') ?? -1, judge, group);
+  const judge = new PlacementChecker(group);
+  const found = rankHosts(judge.vm('v1') ?? -1, judge, group);
   assert.deepEqual(
     found.map((each) => [each.host, ...each.refusals.map(({ rule }) => rule)].join(' ')).sort(),
     ['a', 'b machine', 'c near', 'd room', 'e', 'f leaving'],
@@ -105,7 +105,7 @@ test('rebalancing moves VMs from full hosts to empty ones, and leaves a balanced
   const vms = [vm('v1', 2), vm('v2', 2), vm('v3', 2)];
   const uneven = cluster([host('a', 8, { vms }), host('b', 8), host('c', 8)]);
   const plan = planned(uneven, goal);
-  assert.deepEqual(plan.moves.map((move) => [move.from, move.to]).sort(), [
+  assert.deepEqual(plan.moves.map((migration) => [migration.from, migration.to]).sort(), [
     ['a', 'b'],
     ['a', 'c'],
   ]);

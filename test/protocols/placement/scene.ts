@@ -29,7 +29,7 @@ export function link(peer: string, gibPerSec: number): LinkRate {
 }
 
 /** A running migration that an operator started, outside any plan. */
-export function move(name: string, from: string, to: string): MigrationFacts {
+export function migrationFacts(name: string, from: string, to: string): MigrationFacts {
   const asked = { migrationId: 'm', planId: null, operator: 'bob', ageMs: 1 };
   return { vm: name, from, to, memoryBytes: GIB, state: 'moving', profile: null, ...asked };
 }
@@ -38,10 +38,10 @@ export function cluster(
   hosts: readonly HostFacts[],
   rules: Readonly<Record<string, Partial<VmRules>>> = {},
 ): Cluster {
-  const said = Object.entries(rules).map(([name, some]) => {
+  const ruleEntries = Object.entries(rules).map(([name, some]) => {
     return [name, { ...NO_RULES, ...some }] as const;
   });
-  return { hosts, silent: [], rules: new Map(said) };
+  return { hosts, unresponsiveHosts: [], rules: new Map(ruleEntries) };
 }
 
 export function planned(group: Cluster, goal: PlanGoal): Plan {
@@ -57,6 +57,6 @@ export function planned(group: Cluster, goal: PlanGoal): Plan {
   };
 }
 
-export function ways({ moves }: Plan): readonly string[] {
-  return moves.map((move) => `${move.vm} ${move.from}>${move.to}`);
+export function ways({ moves: migrations }: Plan): readonly string[] {
+  return migrations.map((migration) => `${migration.vm} ${migration.from}>${migration.to}`);
 }

@@ -6,7 +6,7 @@ import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededStream } from '../../../src/util/seeded-stream.ts';
-import { cluster, GIB, host, link, move, planned, vm, ways } from './scene.ts';
+import { cluster, GIB, host, link, migrationFacts, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
 const TARGETS = [host('b', 999), host('c', 999)];
@@ -57,7 +57,9 @@ test('no duration is estimated for an unmeasured link', () => {
 
 test("measurements from a VM's last migration are used to estimate its next one, from another host", () => {
   const profile = { filledBytes: GIB, codecGain: 2, dirtyBytesPerSec: 0, hotBytes: 0, fixedMs: 50 };
-  const before = host('b', 9, { moves: [{ ...move('v1', 'b', 'a'), state: 'moved', profile }] });
+  const before = host('b', 9, {
+    moves: [{ ...migrationFacts('v1', 'b', 'a'), state: 'moved', profile }],
+  });
   const group = cluster([host('a', 9, { vms: [vm('v1', 4)], links: [link('b', 1)] }), before]);
   assert.equal(planned(group, EMPTY_A).moves[0]?.estimate?.endMs, 550);
 });
@@ -77,7 +79,7 @@ test('an uplink is shared by priority among the fewest migrations that fill it a
 
 test('a plan does not use a link that a manually started migration is using', () => {
   const vms = [vm('v1', 1), vm('x', 1, { held: 'in a migration' })];
-  const source = host('a', 9, { vms, moves: [move('x', 'a', 'b')] });
+  const source = host('a', 9, { vms, moves: [migrationFacts('x', 'a', 'b')] });
   assert.deepEqual(firstOrders(cluster([source, host('b', 9)])), []);
   assert.deepEqual(firstOrders(cluster([{ ...source, moves: [] }, host('b', 9)])), ['v1 0.00']);
 });
@@ -87,10 +89,14 @@ test('the schedules for 50 random clusters finish within 1.3 times the minimum t
     const chance = seededStream(seed);
     const vms = Array.from({ length: 10 }, (_, at) => vm(`v${at}`, 1 + chance.below(16)));
     const links = ['b', 'c'].map((peer) => link(peer, (1 + chance.below(10)) / 20));
-    const { moves } = planned(cluster([host('a', 999, { vms, links }), ...TARGETS]), EMPTY_A);
+    const { moves: migrations } = planned(
+      cluster([host('a', 999, { vms, links }), ...TARGETS]),
+      EMPTY_A,
+    );
     const rate = sum(links.map(({ bytesPerSec }) => bytesPerSec));
     const boundMs = (sum(vms.map(({ memoryBytes }) => memoryBytes)) / rate) * 1000;
-    const ratio = Math.max(...moves.map(({ estimate }) => estimate?.endMs ?? Number.NaN)) / boundMs;
+    const ratio =
+      Math.max(...migrations.map(({ estimate }) => estimate?.endMs ?? Number.NaN)) / boundMs;
     assert.ok(ratio >= 1 && ratio <= 1.3, `seed ${seed}: ${ratio}`);
   }
 });

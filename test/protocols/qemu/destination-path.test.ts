@@ -6,9 +6,14 @@ import { readEndpoint, writeEndpoint } from '../../../src/protocols/vmm/endpoint
 
 test('the destination chooses the fastest data path that both sides support', () => {
   const choose = (changes: object): string => {
-    const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true, ...changes };
+    const dataPathOptions = {
+      isDirectOffered: true,
+      mayPostcopy: false,
+      hasDigestKey: true,
+      ...changes,
+    };
     const abilities = { hasSharedRam: true, ...changes };
-    return chooseDestinationPath(wishes, abilities).kind;
+    return chooseDestinationPath(dataPathOptions, abilities).kind;
   };
   assert.equal(choose({ hasDigestKey: false }), 'direct');
   assert.equal(choose({ mayPostcopy: true }), 'stream');

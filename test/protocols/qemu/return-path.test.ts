@@ -62,12 +62,12 @@ test('unknown types, wrong lengths and messages after SHUT(0) fail with an error
 
 test('after the commit the source receives SHUT(0), even one that arrived earlier', () => {
   const late = new ReturnPath();
-  assert.deepEqual([...late.letGo()], []);
+  assert.deepEqual([...late.releaseLoadedMessage()], []);
   assert.deepEqual([...late.push(Uint8Array.from(CONVERSATION)).forward], CONVERSATION);
   const early = new ReturnPath();
   assert.deepEqual([...early.push(Uint8Array.from(CONVERSATION)).forward], PASSED);
-  assert.deepEqual([...early.letGo()], SHUT_OK);
-  assert.deepEqual([...early.letGo()], []);
+  assert.deepEqual([...early.releaseLoadedMessage()], SHUT_OK);
+  assert.deepEqual([...early.releaseLoadedMessage()], []);
 });
 
 test('malformed input causes only an error with a code or a bounded wait', () => {
@@ -85,12 +85,12 @@ test('malformed input causes only an error with a code or a bounded wait', () =>
 
 test("a replacement QEMU's repeated messages are not forwarded, and the first QEMU's partial message is dropped", () => {
   const path = new ReturnPath();
-  const said = (bytes: readonly number[]): number[] => [
+  const forwarded = (bytes: readonly number[]): number[] => [
     ...path.push(Uint8Array.from(bytes)).forward,
   ];
-  assert.deepEqual(said([...PONG, ...REQUEST.slice(0, 6)]), PONG);
-  path.replaced();
-  assert.deepEqual(said([...PONG, ...REQUEST]), REQUEST);
+  assert.deepEqual(forwarded([...PONG, ...REQUEST.slice(0, 6)]), PONG);
+  path.onQemuReplaced();
+  assert.deepEqual(forwarded([...PONG, ...REQUEST]), REQUEST);
   const second = message(2, [0, 0, 0, 2]);
-  assert.deepEqual(said([...second, ...SHUT_OK]), second);
+  assert.deepEqual(forwarded([...second, ...SHUT_OK]), second);
 });

@@ -7,7 +7,7 @@ import {
 } from '../../../src/protocols/qemu/destination/startup.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
-const wishes = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true };
+const dataPathOptions = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true };
 const PREPARES = ['launch', 'configure'];
 const WAITS = ['connectNetworks', 'waiting'];
 
@@ -20,7 +20,12 @@ function nameOf(effect: StartupEffect): string {
  * Runs the start-up machine to its end. The request named `refused` fails, and all others succeed.
  */
 function start(options: Partial<StartupOptions>, refused = '', hasSharedRam = true): string[] {
-  const machine = new Startup({ wishes, hasFormer: false, agreedPath: null, ...options });
+  const machine = new Startup({
+    dataPathOptions,
+    hasPreviousQemu: false,
+    agreedPath: null,
+    ...options,
+  });
   const names: string[] = [];
   for (let [effect] = machine.step({ type: 'start' }); effect !== undefined; ) {
     names.push(nameOf(effect));
@@ -44,8 +49,12 @@ test('only a QEMU on the direct path is asked not to exit when its stream fails,
 test('an earlier QEMU is dead before the next one starts', () => {
   const agreedPath = { kind: 'direct', reason: null } as const;
   assert.deepEqual(start({ agreedPath }).slice(0, 2), ['killAll', 'launch']);
-  assert.deepEqual(start({ hasFormer: true }).slice(0, 2), ['killFormer', 'launch']);
-  assert.deepEqual(start({ hasFormer: true }, 'killFormer'), ['killFormer', 'killAll', 'failed']);
+  assert.deepEqual(start({ hasPreviousQemu: true }).slice(0, 2), ['killFormer', 'launch']);
+  assert.deepEqual(start({ hasPreviousQemu: true }, 'killFormer'), [
+    'killFormer',
+    'killAll',
+    'failed',
+  ]);
 });
 
 test('a start that fails at any step leaves no process', () => {

@@ -152,13 +152,13 @@ test('a restarted replica withholds its vote while a lease that it may have gran
 test('a replica moved to a newer term by another message still withholds its vote after a recent heartbeat', () => {
   const restored = { ...founder([1, 2, 3]), hardState: { term: 4, vote: null, commit: 0 } };
   const raft = alone(restored);
-  const heardUs = 1_000_000;
+  const lastContactUs = 1_000_000;
   const receive = (message: Message, nowUs: number): readonly Effect[] =>
     raft.step({ type: 'message', message, nowUs });
-  receive({ type: 'heartbeat', from: 2, to: 1, term: 4, commit: 0, round: 1 }, heardUs);
+  receive({ type: 'heartbeat', from: 2, to: 1, term: 4, commit: 0, round: 1 }, lastContactUs);
   // A delayed pre-vote reply shows that replica 3 has moved to a newer term.
   const late = { from: 3, to: 1, term: 5, granted: false, damaged: false } as const;
-  receive({ type: 'preVoteReply', ...late }, heardUs + 1);
+  receive({ type: 'preVoteReply', ...late }, lastContactUs + 1);
   assert.equal(raft.status().term, 5);
   const candidate: Message = {
     type: 'voteRequest',
@@ -172,8 +172,8 @@ test('a replica moved to a newer term by another message still withholds its vot
   };
   const grants = (nowUs: number) =>
     sent(receive(candidate, nowUs), 'voteReply').map(({ granted }) => granted);
-  assert.deepEqual(grants(heardUs + 149_999), [false]);
-  assert.deepEqual(grants(heardUs + 150_000), [true]);
+  assert.deepEqual(grants(lastContactUs + 149_999), [false]);
+  assert.deepEqual(grants(lastContactUs + 150_000), [true]);
 });
 
 test('after a failed disk write a replica sends nothing and refuses every request', () => {

@@ -80,8 +80,8 @@ test('the estimated match point of two logs is never below the actual one', () =
         const term = leader.termAt(previous) ?? -1;
         messages += 1;
         if (follower.matches(previous, term)) break;
-        const hint = follower.agreement(previous, term);
-        next = leader.agreement(hint.index, hint.term).index + 1;
+        const hint = follower.lastPossibleMatch(previous, term);
+        next = leader.lastPossibleMatch(hint.index, hint.term).index + 1;
         assert.ok(next - 1 < previous, 'every refusal moves it');
       }
       assert.equal(next - 1, Math.min(common.length, leader.lastIndex));

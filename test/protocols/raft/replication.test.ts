@@ -30,17 +30,17 @@ test("an entry of an older term is committed only together with an entry of the 
     },
   });
   const step = driven(raft);
-  const say = (message: object): void =>
+  const send = (message: object): void =>
     step(200_000, { type: 'message', message: { from: 2, to: 1, ...message } as never });
   step(0, { type: 'start' });
   step(200_000, { type: 'timer', id: 'election' });
-  say({ type: 'preVoteReply', term: 3, granted: true });
-  say({ type: 'voteReply', term: 3, granted: true });
+  send({ type: 'preVoteReply', term: 3, granted: true });
+  send({ type: 'voteReply', term: 3, granted: true });
   assert.equal(raft.status().role, 'leader');
   const reply = { type: 'appendReply', term: 3, round: 0, refused: null };
-  say({ ...reply, matchIndex: 1 });
+  send({ ...reply, matchIndex: 1 });
   assert.equal(raft.status().commitIndex, 0, 'index 1 is on a majority, but of term 2');
-  say({ ...reply, matchIndex: 2 });
+  send({ ...reply, matchIndex: 2 });
   assert.equal(raft.status().commitIndex, 2);
 });
 

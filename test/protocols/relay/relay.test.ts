@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Stage } from '../../../src/ports/local-sockets.ts';
-import { parsePlace, parsePlaces, placeName } from '../../../src/protocols/relay/place.ts';
+import {
+  formatEndpoint,
+  parseEndpoint,
+  parseEndpoints,
+} from '../../../src/protocols/relay/endpoint.ts';
 import { CONNECTIONS_MAX, RelayCore } from '../../../src/protocols/relay/relay.ts';
 import { RELAY_DEFAULTS, shouldEncode } from '../../../src/protocols/relay/settings.ts';
 import type { RelayEffect, RelayInput } from '../../../src/protocols/relay/types.ts';
@@ -19,83 +23,87 @@ function relay(...inputs: readonly RelayInput[]): RelayCore {
 }
 
 /** Summarises a step's effects. */
-function words(effects: readonly RelayEffect[]): readonly string[] {
+function summarize(effects: readonly RelayEffect[]): readonly string[] {
   return effects.map((effect) =>
     effect.type === 'say' ? `say ${effect.message.type}` : effect.type,
   );
 }
 
-const heard = (message: (RelayInput & { type: 'heard' })['message']): RelayInput => ({
+const receivedInput = (message: (RelayInput & { type: 'heard' })['message']): RelayInput => ({
   type: 'heard',
   peer: 'b',
   message,
 });
-const OPENED = heard({ type: 'opened', connection: 7, isEncoded: true });
+const OPENED = receivedInput({ type: 'opened', connection: 7, isEncoded: true });
 const ACCEPTED: RelayInput = { type: 'accepted', ...CARRIED, ...ROUTE };
 
 describe('a relay', () => {
   test('opens a connection at the peer before it reads from the local client', () => {
     const core = relay(LINK);
-    assert.deepEqual(words(core.step(ACCEPTED)), ['receive', 'say open']);
-    assert.deepEqual(words(core.step(OPENED)), ['send']);
+    assert.deepEqual(summarize(core.step(ACCEPTED)), ['receive', 'say open']);
+    assert.deepEqual(summarize(core.step(OPENED)), ['send']);
   });
 
   test('closes a connection only once both sides have received all data', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
-    assert.deepEqual(words(core.step({ type: 'sentAll', ...CARRIED })), ['say ended']);
-    assert.deepEqual(core.step(heard({ type: 'ended', connection: 7 })), [
+    assert.deepEqual(summarize(core.step({ type: 'sentAll', ...CARRIED })), ['say ended']);
+    assert.deepEqual(core.step(receivedInput({ type: 'ended', connection: 7 })), [
       { type: 'close', ...CARRIED, reason: null },
     ]);
     assert.equal(core.size, 0);
   });
 
   test('refuses a local client immediately while the link is down', () => {
-    assert.deepEqual(words(relay().step(ACCEPTED)), ['close']);
+    assert.deepEqual(summarize(relay().step(ACCEPTED)), ['close']);
   });
 
   test('connects only to addresses that it was configured to allow', () => {
     const core = relay(LINK);
     const asked = (target: string): readonly string[] =>
-      words(core.step(heard({ type: 'open', connection: 9, target, isEncoded: true })));
+      summarize(core.step(receivedInput({ type: 'open', connection: 9, target, isEncoded: true })));
     assert.deepEqual(asked('tcp:127.0.0.1:22'), ['say closed']);
     assert.deepEqual(asked(TARGET), ['dial']);
   });
 
   test('retransmits data that may have been lost in a link failure', () => {
     const opening = relay(LINK, ACCEPTED, DOWN);
-    assert.deepEqual(words(opening.step(LINK)), ['say held', 'say open']);
+    assert.deepEqual(summarize(opening.step(LINK)), ['say held', 'say open']);
     const opened = relay(LINK, ACCEPTED, OPENED);
     opened.step({ type: 'sentAll', ...CARRIED });
     opened.step(DOWN);
-    assert.deepEqual(words(opened.step(LINK)), ['say held', 'say ended']);
+    assert.deepEqual(summarize(opened.step(LINK)), ['say held', 'say ended']);
   });
 
   test('drops connections that the peer no longer has, and all of them if the peer restarted', () => {
     const inputs = [LINK, ACCEPTED, OPENED];
-    assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [7] }))), []);
-    assert.deepEqual(words(relay(...inputs).step(heard({ type: 'held', connections: [] }))), [
-      'close',
-    ]);
-    assert.deepEqual(words(relay(...inputs).step({ ...LINK, peerRestarted: true })), ['close']);
+    assert.deepEqual(
+      summarize(relay(...inputs).step(receivedInput({ type: 'held', connections: [7] }))),
+      [],
+    );
+    assert.deepEqual(
+      summarize(relay(...inputs).step(receivedInput({ type: 'held', connections: [] }))),
+      ['close'],
+    );
+    assert.deepEqual(summarize(relay(...inputs).step({ ...LINK, peerRestarted: true })), ['close']);
   });
 
   test('keeps a connection whose reply was lost, so that the peer does not connect twice', () => {
-    const [said] = relay(LINK, ACCEPTED, DOWN).step(LINK);
-    assert.deepEqual(said, { type: 'say', peer: 'b', message: { type: 'held', connections: [7] } });
+    const [sent] = relay(LINK, ACCEPTED, DOWN).step(LINK);
+    assert.deepEqual(sent, { type: 'say', peer: 'b', message: { type: 'held', connections: [7] } });
   });
 
   test('accepts a further connection during a link failure, so that the memory stream can follow a disk copy', () => {
     const core = relay(LINK, ACCEPTED, OPENED, DOWN);
-    assert.deepEqual(words(core.step({ type: 'accepted', peer: 'b', connection: 8, ...ROUTE })), [
-      'receive',
-      'say open',
-    ]);
+    assert.deepEqual(
+      summarize(core.step({ type: 'accepted', peer: 'b', connection: 8, ...ROUTE })),
+      ['receive', 'say open'],
+    );
   });
 
   test('measures a link failure from its start, and times out only while the link is still down', () => {
     const core = relay(LINK, ACCEPTED, OPENED);
     const due: RelayInput = { type: 'cutDue', peer: 'b' };
-    const steps = [DOWN, DOWN, LINK, due, DOWN, due].map((input) => words(core.step(input)));
+    const steps = [DOWN, DOWN, LINK, due, DOWN, due].map((input) => summarize(core.step(input)));
     assert.deepEqual(steps, [['timeCut'], [], ['say held'], [], ['timeCut'], ['close']]);
   });
 
@@ -103,7 +111,7 @@ describe('a relay', () => {
     const ends = (stage: Stage, beside: Stage): boolean => {
       const core = relay(LINK, ACCEPTED, { type: 'accepted', peer: 'b', connection: 8, ...ROUTE });
       const stages = new Map<string, Stage>().set('b/7', stage).set('b/8', beside);
-      return words(core.step({ type: 'handshakeDue', ...CARRIED, stages })).includes('close');
+      return summarize(core.step({ type: 'handshakeDue', ...CARRIED, stages })).includes('close');
     };
     assert.deepEqual([ends('silent', 'disk'), ends('handshake', 'stream')], [true, true]);
     assert.deepEqual(
@@ -113,8 +121,8 @@ describe('a relay', () => {
   });
 
   test('sends no encoded frames to a peer that cannot decode them', () => {
-    const plain = heard({ type: 'opened', connection: 7, isEncoded: false });
-    assert.deepEqual(words(relay(LINK, ACCEPTED).step(plain)), ['close', 'say closed']);
+    const plain = receivedInput({ type: 'opened', connection: 7, isEncoded: false });
+    assert.deepEqual(summarize(relay(LINK, ACCEPTED).step(plain)), ['close', 'say closed']);
   });
 
   test('encodes data unless the link has low latency and no rate limit', () => {
@@ -130,15 +138,15 @@ describe('a relay', () => {
       core.step({ type: 'accepted', peer: 'b', connection, ...ROUTE });
     }
     const next = { peer: 'b', connection: CONNECTIONS_MAX + 1 };
-    assert.deepEqual(words(core.step({ type: 'accepted', ...next, ...ROUTE })), ['close']);
+    assert.deepEqual(summarize(core.step({ type: 'accepted', ...next, ...ROUTE })), ['close']);
   });
 });
 
 test('a port range expands to each of its ports', () => {
-  assert.deepEqual(parsePlaces('h-1:7-8')?.map(placeName), ['tcp:h-1:7', 'tcp:h-1:8']);
-  assert.deepEqual(parsePlaces('/run/vm-1'), [{ path: '/run/vm-1' }]);
+  assert.deepEqual(parseEndpoints('h-1:7-8')?.map(formatEndpoint), ['tcp:h-1:7', 'tcp:h-1:8']);
+  assert.deepEqual(parseEndpoints('/run/vm-1'), [{ path: '/run/vm-1' }]);
   for (const text of ['h:8-7', 'h:1-999', 'h:65535-65536', 'h:7-'])
-    assert.equal(parsePlaces(text), null, text);
+    assert.equal(parseEndpoints(text), null, text);
 });
 
 test('an address is parsed as a socket path or a port, in the common notations', () => {
@@ -152,8 +160,8 @@ test('an address is parsed as a socket path or a port, in the common notations',
     'localhost:1': 'tcp:localhost:1',
   };
   for (const [text, name] of Object.entries(same)) {
-    const place = parsePlace(text);
-    assert.equal(place === null ? null : placeName(place), name, text);
+    const place = parseEndpoint(text);
+    assert.equal(place === null ? null : formatEndpoint(place), name, text);
   }
   for (const text of [
     '',
@@ -165,6 +173,6 @@ test('an address is parsed as a socket path or a port, in the common notations',
     'host:',
     `/${'x'.repeat(107)}`,
   ]) {
-    assert.equal(parsePlace(text), null, text);
+    assert.equal(parseEndpoint(text), null, text);
   }
 });

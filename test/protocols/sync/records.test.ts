@@ -37,9 +37,9 @@ class Row {
     }
   }
 
-  round(host: string, byte: number, isNews = false): void {
+  round(host: string, byte: number, isSignificantChange = false): void {
     this.nowUs += 2e6;
-    this.step(host, { type: 'round', body: Uint8Array.of(byte), isNews });
+    this.step(host, { type: 'round', body: Uint8Array.of(byte), isSignificantChange });
   }
 
   ofA(reader: string) {

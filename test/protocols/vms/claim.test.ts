@@ -16,7 +16,7 @@ function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: Claim
       entry: () => scene.log.get('v'),
       history: () => null,
       guest: () => undefined,
-      silentPid: () => undefined,
+      unresponsivePid: () => undefined,
       source: () => null,
       ...knows,
     },
@@ -57,5 +57,5 @@ test('a waiting claim does not take the VM from a new owner that appeared in the
 
 test('a claim does not resume a stale VM process on this host, whether or not that process responds', () => {
   assert.equal(claim(new Scene(), { guest: () => ({ migrationId: null }) })(REVIEW), 'oldCopyHere');
-  assert.equal(claim(new Scene(), { silentPid: () => 77 })(REVIEW), 'silentCopyHere');
+  assert.equal(claim(new Scene(), { unresponsivePid: () => 77 })(REVIEW), 'silentCopyHere');
 });

@@ -4,7 +4,7 @@ import type { VmRules } from '../../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { COMMAND_FAILED } from '../../../src/protocols/vms/fence.ts';
+import { COMMAND_FAILED } from '../../../src/protocols/vms/host-fencer.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { Takeover, Vouch } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';

@@ -64,12 +64,12 @@ test('host shutdown cancels an incoming migration immediately, and an outgoing o
 test('a VM that the evacuation skips shuts down immediately, and one that migrates slowly after the timeout', () => {
   const { at } = shutdownWith('migrate');
   const both = { v: 'running', w: 'running' } as const;
-  const moving = { planned: ['v'], migrations: [leaving] };
+  const whileMigrating = { planned: ['v'], migrations: [leaving] };
   assert.deepEqual([at(0, both), at(2, both)], ['', 'evacuate']);
   assert.equal(at(3, both, { planned: 'planning' }), '');
-  assert.equal(at(4, both, moving), 'pressButton w');
-  assert.equal(at(99, { v: 'running' }, moving), '');
-  assert.equal(at(100, { v: 'running' }, moving), 'endEvacuation, cancel out');
+  assert.equal(at(4, both, whileMigrating), 'pressButton w');
+  assert.equal(at(99, { v: 'running' }, whileMigrating), '');
+  assert.equal(at(100, { v: 'running' }, whileMigrating), 'endEvacuation, cancel out');
   assert.equal(at(101, { v: 'running' }), 'pressButton v');
 });
 

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Claim, type ClaimInput, type ClaimRequest } from '../../../src/protocols/vms/claim.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
-import { refusedByProgram } from '../../../src/protocols/vms/preparation.ts';
+import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { Takeover } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import { ADMITTED, BEGIN, DONE, Scene, steps, surveyed } from './scene.ts';
 
-const REFUSAL = refusedByProgram('v', 'a', 'no uplink');
+const REFUSAL = embedderRefusalError('v', 'a', 'no uplink');
 const REFUSED: VmInput = { type: 'failed', error: REFUSAL };
 const FENCED: VmInput = { type: 'fenced', proof: { owner: 'b', epoch: 1, bootCount: undefined } };
 
@@ -51,7 +51,7 @@ test('a claim that may resume a frozen copy is proposed only after the preparati
         entry: () => entry,
         history: () => null,
         guest: () => ({ migrationId: 'm' }),
-        silentPid: () => undefined,
+        unresponsivePid: () => undefined,
         source: () => ({ migrationId: 'm', copy: 'unknown' }),
         needsPreparation: () => true,
       },

@@ -210,9 +210,12 @@ test('the log accepts desired states only once every host supports data format 4
   const older = latest.replace('.v4', '');
   const begin = (host: string, bootCount: number, nonce: string) =>
     log.apply({ type: 'begin', host, bootCount, nonce }).ok;
-  const takes = () => log.knows({ type: 'waits', vm: 'x', host: 'a', obstacle: '' });
+  const takes = () => log.supportsCommand({ type: 'waits', vm: 'x', host: 'a', obstacle: '' });
   assert.ok(begin('a', 1, latest) && begin('b', 1, older) && log.apply(UPGRADE).ok);
-  assert.deepEqual([log.isUpgraded, takes(), log.upgrade.waitsFor()], [true, false, ['b']]);
+  assert.deepEqual(
+    [log.isUpgraded, takes(), log.upgrade.hostsBlockingUpgrade()],
+    [true, false, ['b']],
+  );
   assert.ok(begin('b', 2, latest) && !takes());
   log.apply({ ...UPGRADE, identity: 'b'.repeat(32) });
   assert.deepEqual(

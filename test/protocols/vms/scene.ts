@@ -99,7 +99,7 @@ export function surveyed(running: Readonly<Record<string, readonly string[]>>): 
     const facts = vms.map((vm) => ({ ...EMPTY_VM, name: vm }));
     return { ...EMPTY_HOST, name, memoryBytes: 2 ** 30, vms: facts };
   });
-  return { type: 'surveyed', cluster: { hosts, silent: [], rules: new Map() } };
+  return { type: 'surveyed', cluster: { hosts, unresponsiveHosts: [], rules: new Map() } };
 }
 
 /** One short text for all effects of a step. */

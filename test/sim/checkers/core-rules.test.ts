@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import type { CoreRules } from '../../../sim/checkers/core-rules/stage.ts';
+import type { CoreRules } from '../../../sim/checkers/core-rules/fixture.ts';
 import { CORE_RULES, tryRule } from '../../../sim/checkers/core-rules/watch.ts';
 import { installedNode } from './installed-node.ts';
 
@@ -124,7 +124,7 @@ for (const name of Object.keys(CORE_RULES)) {
     const findings = (rules: CoreRules): readonly string[] =>
       nodes.flatMap(
         ({ log, vms }) =>
-          tryRule(rules[name] ?? assert.fail(), log.machine, 'web', vms.known) ?? [],
+          tryRule(rules[name] ?? assert.fail(), log.machine, 'web', vms.knowledge) ?? [],
       );
     const [files, bugs] =
       Object.entries(BUGS).find(([, each]) => each.some(([rule]) => rule === name)) ??

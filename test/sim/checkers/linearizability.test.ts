@@ -10,7 +10,7 @@ import {
   models,
   type RegisterInput,
 } from '../../../sim/checkers/models.ts';
-import { type Operation, placed } from '../../../sim/checkers/operation.ts';
+import { type Operation, placeOperations } from '../../../sim/checkers/operation.ts';
 import { RepeatingSearch } from '../../../sim/checkers/repeating-search.ts';
 import { Xoshiro } from '../../../sim/world/random.ts';
 
@@ -366,7 +366,7 @@ test('the relaxed check, in which unknown operations may repeat, never rejects a
   let violations = 0;
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 7 }), (ops) => {
-      const all = placed(ops);
+      const all = placeOperations(ops);
       const known = all.filter(({ op }) => op.returnUs !== null);
       const unknown = all.filter(({ op }) => op.returnUs === null);
       const byCall = unknown.sort((a, b) => a.callAt - b.callAt);

@@ -1,19 +1,19 @@
 /** Each rule of the log passes on a state that real agents reached, and fails for the bug that it is meant to catch. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Trial } from '../../../sim/checkers/log-rules/trial.ts';
+import { LogFixture } from '../../../sim/checkers/log-rules/fixture.ts';
 import { LOG_RULES } from '../../../sim/checkers/log-rules/watch.ts';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { installedNode } from './installed-node.ts';
 
-type Bug = (trial: Trial) => void;
+type Bug = (trial: LogFixture) => void;
 type Command<T> = Extract<OwnershipCommand, { type: T }>;
 
 /** The log takes one kind of command as if these fields had other values. */
 const misreads =
   <T extends OwnershipCommand['type']>(
     type: T,
-    fields: (trial: Trial, command: Command<T>) => object,
+    fields: (trial: LogFixture, command: Command<T>) => object,
   ): Bug =>
   (trial) => {
     const apply = trial.log.apply.bind(trial.log);
@@ -27,7 +27,7 @@ const BUGS: Record<string, Bug> = {
   'only-the-owner': misreads('unregister', ({ run }) => ({ host: run.host })),
   'only-the-current-epoch': misreads('claim', ({ run }) => ({ epoch: run.epoch })),
   'epochs-rise': ({ log }) => {
-    log.histories.stopped = () => log.replaceOwners(log.list(), 0);
+    log.histories.onVmStopped = () => log.replaceOwners(log.list(), 0);
   },
   'one-migration': misreads('commit', ({ log, vm }) => ({
     migrationId: log.get(vm)?.migration?.migrationId,
@@ -37,19 +37,19 @@ const BUGS: Record<string, Bug> = {
   ),
   'a-commit-is-final': misreads('abort', () => ({ migrationId: 'unknown' })),
   'a-claim-ends-a-migration': ({ log }) => {
-    log.histories.ownerChanged = () => {};
+    log.histories.onOwnerChanged = () => {};
   },
   'a-stop-outranks-a-failover': ({ log }) => {
-    log.wanted.claimed = (vm) => log.wanted.forget(vm);
+    log.wanted.recordClaim = (vm) => log.wanted.forget(vm);
   },
   'an-end-belongs-to-its-run': ({ log }) => {
-    log.wanted.ran = () => {};
+    log.wanted.recordRun = () => {};
   },
   'pbft-words-are-used-once': ({ log }) => {
-    log.testimonies.forget = () => {};
+    log.attestations.forget = () => {};
   },
   'only-a-sound-motion-counts': ({ log }) => {
-    log.charter.apply = () => null;
+    log.eraVoting.apply = () => null;
   },
   'a-doubtful-file-does-not-boot': misreads('prepare', () => ({ copiesDisks: false })),
   'a-new-run-inherits-no-drives': ({ log }) => {
@@ -57,7 +57,7 @@ const BUGS: Record<string, Bug> = {
   },
   'pbft-commits-need-the-source': misreads('fence', ({ run }) => ({ host: run.host })),
   'pbft-claims-need-voters': ({ log }) => {
-    log.testimonies.forget = () => {};
+    log.attestations.forget = () => {};
   },
   'a-start-follows-snapshots': misreads('ran', (_, { images }) => ({
     images: images.map((image) => ({ ...image, drive: image.file })),
@@ -65,10 +65,10 @@ const BUGS: Record<string, Bug> = {
   'a-start-follows-copied-disks': misreads('prepare', () => ({ copiesDisks: false })),
   'no-lost-definitions': misreads('put', (_, { revision }) => ({ revision: revision + 1 })),
   'a-host-with-a-process-stays': ({ log }) => {
-    log.inUse = () => [];
+    log.vmsOnHost = () => [];
   },
   'a-host-with-the-last-disks-stays': ({ log }) => {
-    log.lastCopiesOn = () => [];
+    log.vmsWithLastCopyOn = () => [];
   },
   'a-removed-host-gets-nothing': ({ log }) => {
     log.hosts.has = () => true;
@@ -78,7 +78,9 @@ const BUGS: Record<string, Bug> = {
   ),
   'a-replacement-takes-the-vote': misreads('seat', () => ({ replaces: null })),
   'no-cloned-directories': misreads('begin', (_, { bootCount }) => ({ bootCount: bootCount + 1 })),
-  'only-a-quorum-leaves-pbft': misreads('consent', ({ log }) => ({ era: log.charter.era.number })),
+  'only-a-quorum-leaves-pbft': misreads('consent', ({ log }) => ({
+    era: log.eraVoting.era.number,
+  })),
 };
 
 const [raft, pbft] = [installedNode(false).log.machine, installedNode(true).log.machine];
@@ -86,7 +88,7 @@ const [raft, pbft] = [installedNode(false).log.machine, installedNode(true).log.
 for (const [name, rule] of Object.entries(LOG_RULES)) {
   test(`the checker log/${name} catches the bug that it is meant to catch`, () => {
     const findingWith = (bug?: Bug) => {
-      const trial = new Trial(name.includes('pbft') ? pbft : raft, 'web');
+      const trial = new LogFixture(name.includes('pbft') ? pbft : raft, 'web');
       bug?.(trial);
       rule(trial);
       return trial.finding;

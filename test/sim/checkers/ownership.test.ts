@@ -11,9 +11,9 @@ const run = (
 ): RunInterval => ({ vm: 'vm1', instance, host, epoch, fromUs, toUs });
 
 test('consecutive owners of a VM are no violation, even if one starts exactly when the other ends', () => {
-  const moves = [run('a', 1, 0, 10), run('b', 2, 10, 20), run('a', 3, 25, null)];
-  assert.deepEqual(checkOwnership(moves), { verdict: 'ok' });
-  assert.equal(checkOwnership([...moves].reverse()).verdict, 'ok');
+  const runs = [run('a', 1, 0, 10), run('b', 2, 10, 20), run('a', 3, 25, null)];
+  assert.deepEqual(checkOwnership(runs), { verdict: 'ok' });
+  assert.equal(checkOwnership([...runs].reverse()).verdict, 'ok');
 });
 
 test('pausing and resuming a VM on the same host in the same epoch is no violation', () => {

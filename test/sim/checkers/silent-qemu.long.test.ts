@@ -58,7 +58,7 @@ test('a VM that a dead agent left paused does not stay paused through the next m
   const leftPaused = (open: QemuGuest['openOutgoing']): QemuGuest['openOutgoing'] =>
     function (this: QemuGuest, options, done) {
       count += 1;
-      this.process.notePauseCause('stopped');
+      this.process.recordPauseCause('stopped');
       this.process.execute('stop', {}, () => open.call(this, options, done));
     };
   planted(QemuGuest.prototype, 'openOutgoing', leftPaused, () => {

@@ -6,8 +6,11 @@ import { Group } from '../agent-group.ts';
 
 const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ prefix, spawn }) => ({
   prefix,
-  spawn: (host, parts) =>
-    spawn(host, { ...parts, figures: () => ({ ...parts.figures(), roomBytes: 2 ** 50 }) }),
+  spawn: (host, dependencies) =>
+    spawn(host, {
+      ...dependencies,
+      figures: () => ({ ...dependencies.figures(), roomBytes: 2 ** 50 }),
+    }),
 }));
 
 test('a host that reports more free memory than total memory is suspected, but not convicted', () => {

@@ -32,7 +32,7 @@ test('all hosts mark a crashed host as dead and its record as stale, and its res
   const isStale = () =>
     records.isStale(records.get(host.name) ?? assert.fail(), reader.clock.nowUs());
   host.crash();
-  assert.ok(fleet.secondsUntil(() => fleet.allSay(host.name, 'dead'), 60) < 15);
+  assert.ok(fleet.secondsUntil(() => fleet.allReport(host.name, 'dead'), 60) < 15);
   assert.equal(isStale(), false);
   assert.ok(fleet.secondsUntil(isStale, 100) < 3 * HOSTS);
   host.restart();

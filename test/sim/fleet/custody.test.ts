@@ -174,7 +174,7 @@ describe('a host that hung and returns', () => {
     site.claim('b');
     site.start('b');
     site.agents.restart(site.host('a'));
-    site.until(() => site.agents.halted.has('a'), 'a ends');
+    site.until(() => site.agents.haltedHosts.has('a'), 'a ends');
     assert.equal(site.copies(), 'b');
   });
 });
@@ -335,7 +335,7 @@ describe('voters that are removed', () => {
     group.host(slow).disk.stall(1);
     world.run(world.nowUs + 4_000_000);
     group.host(slow).disk.stall(-1);
-    group.until(() => names.every((name) => group.agents.halted.has(name)), 'they end', 10);
+    group.until(() => names.every((name) => group.agents.haltedHosts.has(name)), 'they end', 10);
     return answers;
   }
 

@@ -13,7 +13,7 @@ const [voters, others] = [peers.slice(0, 3), peers.slice(3)];
 const rings = new Rings(peers);
 const tree = others.map((self) => ({
   self,
-  feeders: feedersOf(self, { voters, others, fedMax: 32 }),
+  feeders: feedersOf(self, { voters, others, fanOutMax: 32 }),
 }));
 
 function mostLinks(dead: readonly string[]): number {

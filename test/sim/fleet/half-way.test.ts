@@ -47,7 +47,7 @@ test('a leader can remove itself, and another host becomes leader', () => {
     change: { type: 'remove', host },
     done: () => {},
   });
-  group.until(() => group.agents.halted.has(host), 'the leader ends');
+  group.until(() => group.agents.haltedHosts.has(host), 'the leader ends');
   group.adopts(other, 'vm2');
   assert.deepEqual(group.node(other).ownership.group().voters, [other, third]);
 });
@@ -71,6 +71,6 @@ test('a non-voter that cannot reach any voter keeps its VM, and receives no new 
 test('a host that learns a new address for a peer replaces the link', () => {
   const group = led(['a', 'x'], ['a'], ['x'], { streams: 1 });
   assert.equal(refusal(group.join('x', 'a')), 'done');
-  for (const port of [9, 7000]) group.node('a').peers.met('x', { host: 'x', port });
+  for (const port of [9, 7000]) group.node('a').peers.learnedPeers('x', { host: 'x', port });
   group.adopts('x', 'vm1');
 });

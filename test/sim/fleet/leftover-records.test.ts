@@ -12,8 +12,11 @@ test("a migration deletes its VM's earlier switchover records before it freezes 
   site.start('a');
   const storage = new DiskStorage(site.host('a').disk);
   for (const guestName of [VM, 'other']) {
-    const move = { migrationId: guestName, guestName, to: 'c', epoch: 2, postcopy: false };
-    const record = encodeRecordValue({ kind: 'fence', value: { ...move, reference: REFERENCE } });
+    const migration = { migrationId: guestName, guestName, to: 'c', epoch: 2, postcopy: false };
+    const record = encodeRecordValue({
+      kind: 'fence',
+      value: { ...migration, reference: REFERENCE },
+    });
     site.answer<void>((done) => storage.put(`fence/${guestName}`, record, done));
   }
   site.migrate('a', 'b');

@@ -33,7 +33,7 @@ const hasLeader = (name: string) =>
 
 function feederOf(name: string): string | undefined {
   if (VOTERS.includes(name)) return undefined;
-  return feedersOf(name, { voters: VOTERS, others: OTHERS, fedMax: FED_MAX })[0];
+  return feedersOf(name, { voters: VOTERS, others: OTHERS, fanOutMax: FED_MAX })[0];
 }
 
 /** True if the host follows the log, and has only the links that docs/internals/links.md lists. */
@@ -81,14 +81,14 @@ test('migrations and plans open links on demand, and the links close afterwards'
       });
       assert.equal(isLinked, true);
     }
-    const move = {
+    const migration = {
       migrationId: `00000000000${index + 1}`,
       transferId: index + 1,
       guestName: vm,
       options: { to },
     };
     answerTo((done) =>
-      group.node(from).actor.tell({ type: 'migrate', ...move, mayWait: true, done }),
+      group.node(from).actor.tell({ type: 'migrate', ...migration, mayWait: true, done }),
     );
     assert.equal(group.node(to).ownership.get(vm)?.owner, to);
   }
@@ -133,6 +133,6 @@ test('a restarted host reconnects to the log, and a removed host learns of its r
   for (const host of ends) {
     group.agents.dismissed.add(host);
     assert.equal(refusal(group.change('b', { type: 'remove', host })), 'done');
-    group.until(() => group.agents.halted.has(host), `${host} ends`, 10);
+    group.until(() => group.agents.haltedHosts.has(host), `${host} ends`, 10);
   }
 });

@@ -76,7 +76,7 @@ describe('the fleet scenario', () => {
       'has',
       () =>
         function (this: CausalContext, [id, count]) {
-          return count <= this.lastOf(id);
+          return count <= this.lastCountOf(id);
         },
       () => assertFound({ checker: 'readings', seeds: 3, run: (seed) => run(seed, Membership) }),
     );

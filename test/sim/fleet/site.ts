@@ -54,12 +54,12 @@ export class Site extends Group {
     this.until(() => this.node(name).ownership.get(VM) === null, 'the name is free');
   }
 
-  claim(name: string, terms: ClaimTerms = {}): Outcome<ClaimReceipt> {
+  claim(name: string, parameters: ClaimTerms = {}): Outcome<ClaimReceipt> {
     return this.asks(name, (done) => ({
       type: 'claim',
       guestName: VM,
       operator: 'ada',
-      terms,
+      parameters,
       done,
     }));
   }
@@ -71,8 +71,8 @@ export class Site extends Group {
   }
 
   migrate(from: string, to: string): void {
-    const move = { guestName: VM, migrationId: 'm1', transferId: 1, done: () => {} };
-    this.node(from).actor.tell({ type: 'migrate', ...move, options: { to, verify: 'after' } });
+    const migration = { guestName: VM, migrationId: 'm1', transferId: 1, done: () => {} };
+    this.node(from).actor.tell({ type: 'migrate', ...migration, options: { to, verify: 'after' } });
   }
 
   /** Stops the world at the very event that makes `condition` true. */
@@ -83,7 +83,7 @@ export class Site extends Group {
 
   powerOff(name: string): void {
     this.host(name).crash();
-    for (const process of this.agents.guests(this.host(name)).living) process.kill();
+    for (const process of this.agents.guests(this.host(name)).liveProcesses) process.kill();
   }
 
   boots(...names: readonly string[]): void {

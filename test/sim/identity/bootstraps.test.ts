@@ -97,7 +97,7 @@ describe('a second bootstrap', () => {
     cluster.group.host('c').crash();
     for (const host of ['b', 'c']) {
       cluster.restartOn(host, {});
-      cluster.group.until(() => cluster.group.agents.halted.has(host), `${host} halts`);
+      cluster.group.until(() => cluster.group.agents.haltedHosts.has(host), `${host} halts`);
     }
   });
 });
@@ -117,7 +117,7 @@ describe('a voter whose data directory lost its state', () => {
       cluster.group.agents.restart(cluster.group.host('c'));
     }
     cluster.group.agents.restart(cluster.group.host('b'));
-    cluster.group.until(() => cluster.group.agents.halted.has('c'), 'c halts');
+    cluster.group.until(() => cluster.group.agents.haltedHosts.has('c'), 'c halts');
     assert.equal(cluster.group.node('b').ownership.group().leader, null);
 
     cluster.group.agents.restart(cluster.group.host('a'));
@@ -127,7 +127,7 @@ describe('a voter whose data directory lost its state', () => {
   it('can be removed, rejoin under its old name, restart and vote again', () => {
     const cluster = running(THREE);
     cluster.restartOn('c', {});
-    cluster.group.until(() => cluster.group.agents.halted.has('c'), 'c halts');
+    cluster.group.until(() => cluster.group.agents.haltedHosts.has('c'), 'c halts');
     cluster.pass(2);
     assert.equal(refusal(cluster.group.change('a', { type: 'remove', host: 'c' })), 'done');
     cluster.joining.add('c');
@@ -139,14 +139,14 @@ describe('a voter whose data directory lost its state', () => {
     }
     cluster.pass(8);
     assert.equal(refusal(cluster.group.change('a', { type: 'add', host: 'c' })), 'done');
-    assert.equal(cluster.group.agents.halted.has('c'), false);
+    assert.equal(cluster.group.agents.haltedHosts.has('c'), false);
   });
 
   it('halts instead of resuming the replica identity that it got after joining', () => {
     const cluster = running(FOUR, 'raft', THREE);
     assert.equal(refusal(cluster.group.change('a', { type: 'add', host: 'd' })), 'done');
     cluster.restartOn('d', {});
-    cluster.group.until(() => cluster.group.agents.halted.has('d'), 'd halts');
+    cluster.group.until(() => cluster.group.agents.haltedHosts.has('d'), 'd halts');
     assert.deepEqual(
       Object.keys(cluster.backUp('d')).filter((file) => /seat/.test(file)),
       [],

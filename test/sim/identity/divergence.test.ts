@@ -29,11 +29,11 @@ for (const engine of ['raft', 'pbft'] as const) {
 
     // Record the ownership changes that d reports, because such a change is what makes a host kill
     // its copy.
-    const heard: string[] = [];
-    cluster.group.node('d').ownership.onChange((vm) => heard.push(vm));
+    const received: string[] = [];
+    cluster.group.node('d').ownership.onChange((vm) => received.push(vm));
     assert.equal(cluster.register('a', 'vm3'), 'done');
     cluster.pass(2);
-    assert.deepEqual(heard, []);
+    assert.deepEqual(received, []);
 
     cluster.group.agents.restart(cluster.group.host('d'));
     cluster.group.until(() => cluster.group.runs('d'), 'd runs');

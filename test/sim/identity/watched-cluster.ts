@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import type { Protocol } from '../../../src/actors/protocols.ts';
-import { nobody } from '../../../src/actors/router.ts';
+import { discardingActor } from '../../../src/actors/router.ts';
 import type { ClusterView } from '../../../src/ports/group/ownership.ts';
 import type { EngineName, OwnershipAnswer } from '../../../src/ports/ownership/types.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
@@ -29,7 +29,7 @@ export class WatchedCluster {
       spawn: (_, { self, applied }) => {
         assert.ok(applied instanceof AppliedLog);
         this.#logs.set(self, applied);
-        return nobody();
+        return discardingActor();
       },
     };
     this.group = new Group(hosts, voters, [], {
@@ -78,7 +78,7 @@ export class WatchedCluster {
   restartOn(name: string, files: Files): void {
     const host = this.group.host(name);
     this.group.agents.dismissed.add(name);
-    this.group.agents.halted.delete(name);
+    this.group.agents.haltedHosts.delete(name);
     this.group.agents.restart(host);
     host.disk.replace(files);
   }

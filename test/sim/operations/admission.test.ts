@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';
-import { printed } from '../../../sim/operations/operator/hints.ts';
+import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
@@ -72,7 +72,7 @@ it('a cutover is refused while the destination cannot run the VM, and the copied
     yield* op.sleep(2);
     guests.hasBridge = false;
     assert.match(
-      printed(yield* op.run(owner, { type: 'cutover', ...ids })),
+      errorTextOf(yield* op.run(owner, { type: 'cutover', ...ids })),
       /bridge is missing.*still held/s,
     );
     guests.hasBridge = true;
@@ -89,7 +89,7 @@ it('an unreadable VM definition fails only its own operation, and the agent serv
     domain.definition = String(domain.definition).replace('<devices>', `${deep}$&`);
     const host = op.agents.find((each) => each !== owner && each !== unfit)?.name ?? assert.fail();
     assert.match(
-      printed(yield* op.run(owner, { type: 'start', vm: 'cache', host: owner.name })),
+      errorTextOf(yield* op.run(owner, { type: 'start', vm: 'cache', host: owner.name })),
       /nested deeper/,
     );
     yield* op.run(owner, { type: 'start', vm: 'cache', host });

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { storageOf } from '../../../sim/hypervisor/disk/storage.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
-import { commits } from '../../../sim/operations/operator/hints.ts';
+import { canCommit } from '../../../sim/operations/operator/hints.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
@@ -79,7 +79,7 @@ describe('the checkers of the operations scenario', () => {
         .guests(scene.other)
         .start({ kind: 'memory', vm: 'web', pageCount: 4, epoch: 1 });
       yield* scene.op.sleep(0.1);
-      report(scene, scene.checks.custody.unattended());
+      report(scene, scene.checks.custody.findUnresolvedMismatch());
     });
     assert.match(found, /a process of web lives on .* does not list it/);
   });
@@ -88,7 +88,7 @@ describe('the checkers of the operations scenario', () => {
     const found = finding(function* (scene) {
       scene.site.machine(scene.owner).powerOff(60_000_000, false);
       yield* scene.op.sleep(0.1);
-      report(scene, scene.checks.custody.unattended());
+      report(scene, scene.checks.custody.findUnresolvedMismatch());
     });
     assert.match(found, /the log has an entry for \w+, which has ended/);
   });
@@ -131,7 +131,7 @@ describe('the checkers of the operations scenario', () => {
   it('catch two different states at one log index', () => {
     const found = finding(({ site, op, other }) => {
       site.agents.node(other)?.log.machine.apply({ type: 'register', vm: 'x', host: other.name });
-      return commits(op, other);
+      return canCommit(op, other);
     });
     assert.match(found, /^same-state: /);
   });
@@ -151,7 +151,7 @@ describe('the checkers of the operations scenario', () => {
     });
     assert.match(unfenced, /^fenced-first: .* without having fenced/);
     const hasty = finding(({ site, owner, other }) => {
-      site.journal.note('fencing', other, { target: owner, stage: 'begun' });
+      site.journal.record('fencing', other, { target: owner, stage: 'begun' });
     });
     assert.match(hasty, /^fenced-first: .* which it has just heard/);
   });
@@ -160,7 +160,7 @@ describe('the checkers of the operations scenario', () => {
     const found = finding(({ site, owner, other }) => {
       const by = { type: 'claimed', operator: 'fencing', from: owner.name } as const;
       const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
-      site.journal.note('entry', other, { vm: 'db', now });
+      site.journal.record('entry', other, { vm: 'db', now });
     });
     assert.match(found, /^fenced-first: .* without having fenced/);
   });
@@ -171,7 +171,7 @@ describe('the checkers of the operations scenario', () => {
       site.machine(away).stopAgent(2_000_000);
       yield* op.sleep(1);
       const command = { type: 'dismiss', host: leaving.name, isFenced: false } as const;
-      site.journal.note('proposed', at, { command });
+      site.journal.record('proposed', at, { command });
     });
     assert.match(found, /^host\/keeps-quorum: .* no quorum/);
   });
@@ -184,7 +184,7 @@ describe('the checkers of the operations scenario', () => {
     const claimOn = (at: 'owner' | 'other') =>
       finding((scene) => {
         const command = { type: 'claim', vm: 'db', epoch: 1, host: '', operator: 'ada' } as const;
-        scene.site.journal.note('proposed', scene[at], { command });
+        scene.site.journal.record('proposed', scene[at], { command });
       });
     assert.match(claimOn('other'), /^host\/claims-as-told: /);
     assert.match(claimOn('owner'), /^host\/no-old-copy: /);
@@ -202,7 +202,7 @@ describe('the checkers of the operations scenario', () => {
     const found = finding(function* ({ site, op, owner, other }) {
       site.machine(owner).stopAgent(4_000_000);
       yield* op.sleep(3.3);
-      site.journal.note('fencing', other, { target: owner, stage: 'begun' });
+      site.journal.record('fencing', other, { target: owner, stage: 'begun' });
     });
     assert.match(found, /^fencing-ends: /);
   });
@@ -211,7 +211,7 @@ describe('the checkers of the operations scenario', () => {
     const found = finding(({ site, owner, other }) => {
       const by = { type: 'migrated', migrationId: 'm1', from: owner.name } as const;
       const now = { vm: 'db', owner: other.name, epoch: 9, by, migration: null };
-      site.journal.note('entry', other, { vm: 'db', now });
+      site.journal.record('entry', other, { vm: 'db', now });
     });
     assert.match(found, /^frozen-first: /);
   });
@@ -220,7 +220,7 @@ describe('the checkers of the operations scenario', () => {
     const found = finding(({ site, owner }) => {
       const command = { type: 'stop', vm: 'db', force: true } as const;
       const call = { host: owner, command, beganUs: site.world.nowUs };
-      site.journal.note('answered', owner, { call, outcome: succeeded(null) });
+      site.journal.record('answered', owner, { call, outcome: succeeded(null) });
     });
     assert.match(found, /^answers: stop .* db still runs/);
   });
@@ -239,7 +239,7 @@ describe('the checkers of the operations scenario', () => {
       const goal = { type: 'evacuate', subject: owner.name } as const;
       const proposed = yield* op.run(owner, { type: 'proposePlan', goal });
       assert.ok(proposed.ok);
-      site.journal.note('planEnded', owner, { plan: { ...proposed.value, moves: [] } });
+      site.journal.record('planEnded', owner, { plan: { ...proposed.value, moves: [] } });
     });
     assert.match(found, /^plans: .* which it leaves behind/);
   });
@@ -247,7 +247,7 @@ describe('the checkers of the operations scenario', () => {
   it('catch an agent that exits without a cause', () => {
     const error = new DwcpError('ERR_DWCP_CONFIG', 'no');
     const found = finding(({ site, owner }) => {
-      site.journal.note('agentExited', owner, { error, hadStarted: true });
+      site.journal.record('agentExited', owner, { error, hadStarted: true });
     });
     assert.match(found, /^exits: /);
   });

@@ -80,16 +80,16 @@ function migration(call: string, fault: (scene: Scene) => void): Story {
   };
 }
 
-function notePath({ owner, vm }: Scene): string {
+function recordPath({ owner, vm }: Scene): string {
   return `${dataDirOf(owner)}/domains/${vm.name}.json`;
 }
 
 /** The source's agent dies in a migration, whose record is damaged. The operator ends the keeper. */
-function* losingNote(scene: Scene): Script {
+function* losingRecord(scene: Scene): Script {
   const { site, op, owner } = scene;
   yield* migration('perform', () => {
     site.machine(owner).stopAgent(500_000);
-    storageOf(owner).records.texts.set(notePath(scene), '');
+    storageOf(owner).records.texts.set(recordPath(scene), '');
   })(scene);
   yield* op.sleep(5);
   site.libvirt?.killKeepers(owner);
@@ -174,7 +174,7 @@ describe('a libvirt domain in the operations scenario', () => {
       yield* op.sleep(5);
       daemon.domain(vm.name)?.qemu?.kill();
       yield* op.sleep(1);
-      assert.equal(keepers.living.size, 1);
+      assert.equal(keepers.clientsByPid.size, 1);
       yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });
       yield* op.sleep(1);
       assert.equal(op.hostOf(vm.name), other);
@@ -234,8 +234,8 @@ describe('a libvirt domain in the operations scenario', () => {
 
   it('has x-ignore-shared off again although its record of the migration was lost', () => {
     const story: Story = function* (scene) {
-      yield* losingNote(scene);
-      storageOf(scene.owner).records.remove(notePath(scene));
+      yield* losingRecord(scene);
+      storageOf(scene.owner).records.remove(recordPath(scene));
       yield* scene.op.sleep(10);
     };
     proves(story, /x-ignore-shared on/, [SimRecordFiles.prototype, 'write', assumingNothing]);
@@ -248,8 +248,8 @@ describe('a libvirt domain in the operations scenario', () => {
         // Without the agent's own record of the VM, only an adoption finds the domain.
         new DiskStorage(owner.disk).remove(`guest/${vm.name}`, () => {});
         yield* op.sleep(0.5);
-        yield* losingNote(scene);
-        if (isDeleted) storageOf(owner).records.remove(notePath(scene));
+        yield* losingRecord(scene);
+        if (isDeleted) storageOf(owner).records.remove(recordPath(scene));
         const adopted = yield* op.run(owner, { type: 'adoptDomain', options: { name: vm.name } });
         assert.ok(adopted.ok, adopted.ok ? '' : adopted.error.message);
         yield* op.sleep(5);
@@ -260,7 +260,7 @@ describe('a libvirt domain in the operations scenario', () => {
 
   it('has its migration undone although the record was deleted under the running agent', () => {
     const story = migration('perform', (scene) => {
-      storageOf(scene.owner).records.remove(notePath(scene));
+      storageOf(scene.owner).records.remove(recordPath(scene));
       scene.site.libvirt?.on(scene.other).daemon.domain(scene.vm.name)?.qemu?.kill();
     });
     assert.equal(finding(story), PASSED);

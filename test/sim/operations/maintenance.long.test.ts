@@ -47,7 +47,7 @@ it('the checkers catch a VM that starts on a drained host', () => {
 it('the checkers catch an agent that ignores autostart', () => {
   const onRun = ({ site }: OperationsRun): void =>
     site.journal.on('agentStarted', (_, { node }) => {
-      Object.assign(node.vms.known, { hasAutostart: () => false });
+      Object.assign(node.vms.knowledge, { hasAutostart: () => false });
     });
   assert.ok([1, 2, 3, 4].some((seed) => violationOf(seed, onRun) === 'autostart'));
 });

@@ -11,7 +11,7 @@ import type { Site } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import type { Preparations } from '../../../src/ports/preparations.ts';
-import { refusedByProgram } from '../../../src/protocols/vms/preparation.ts';
+import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 
 const SEEDS = Number(process.env['DWCP_TEST_SEEDS'] ?? 6);
@@ -36,7 +36,7 @@ function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
     let hasEnded = false;
     host.after(isHeld || site.isCalm ? 100 : random.below(500_000), 'prepare', () => {
       if (hasEnded || (!isHeld && !site.isCalm && random.below(5) === 0))
-        return done(failed(refusedByProgram(vm, host.name, 'not now')));
+        return done(failed(embedderRefusalError(vm, host.name, 'not now')));
       consent = { host: host.name, vm, fromUs: site.world.nowUs, toUs: Infinity };
       consents.push(consent);
       done(succeeded(undefined));

@@ -27,7 +27,7 @@ it('a reinstalled host rejoins a cluster that changed from PBFT to Raft', () => 
 it('the checkers catch an absent host that keeps its copy of a claimed VM', () => {
   const plant = ({ site }: OperationsRun): void =>
     site.journal.on('agentStarted', (_, { node }) => {
-      node.log.keepOnly = () => {};
+      node.log.killVmsExcept = () => {};
     });
   const isCaught = (seed: number): boolean =>
     /keeps its old copy/.test(run(seed, plant).violation?.message ?? '');

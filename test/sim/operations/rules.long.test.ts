@@ -12,8 +12,8 @@ import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { RunReports } from '../../../src/actors/node/custody/run-reports.ts';
 import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
+import { Attestations } from '../../../src/protocols/ownership/attestations.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
-import { Testimonies } from '../../../src/protocols/ownership/testimonies.ts';
 import { loseRecords } from '../../disks/planted-records.ts';
 
 function firstChecker(...features: Feature[]): string {
@@ -26,14 +26,14 @@ function firstChecker(...features: Feature[]): string {
 }
 
 it("the checkers catch a log that allows removing the host with a VM's last copy", ({ mock }) => {
-  mock.method(VmHistories.prototype, 'lastCopiesOn', () => []);
+  mock.method(VmHistories.prototype, 'vmsWithLastCopyOn', () => []);
   assert.match(firstChecker('restarts'), /^(log\/a-host-with-|core\/a-motion-)/);
 });
 
 it("the checkers catch a PBFT log that accepts a single host's attestation, even if no host lies", ({
   mock,
 }) => {
-  mock.method(Testimonies.prototype, 'refusalOf', () => null);
+  mock.method(Attestations.prototype, 'refusalOf', () => null);
   assert.match(firstChecker('restarts', 'pbft'), /^log\/pbft-/);
 });
 

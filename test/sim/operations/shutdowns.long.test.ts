@@ -35,7 +35,7 @@ it('hosts shut down cleanly under faults', () => {
 });
 
 it('the checkers catch fencing that ignores an announced shutdown', () => {
-  const found = firstViolation(({ vms }) => Object.assign(vms.known, { recordOf: () => null }));
+  const found = firstViolation(({ vms }) => Object.assign(vms.knowledge, { recordOf: () => null }));
   assert.match(found, /fenced during its announced reboot/);
 });
 
@@ -46,7 +46,7 @@ it('the checkers catch a host shutdown that excludes its VMs from failover', () 
 
 it('the checkers catch an autostart on a host that is shutting down', () => {
   const found = firstViolation(({ vms }) =>
-    Object.assign(vms.known, { isShuttingDown: () => false }),
+    Object.assign(vms.knowledge, { isShuttingDown: () => false }),
   );
   assert.match(found, /boots on .*, which is shutting down/);
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';
-import { printed } from '../../../sim/operations/operator/hints.ts';
+import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
@@ -35,8 +35,12 @@ function play(start: { reports: number; silences?: number }, story: Story): void
 
 it('a migration waits five minutes for a destination that makes progress', () =>
   play(FIVE_MINUTES, function* (op, owner, to) {
-    const moved = yield* op.run(owner, { type: 'migrate', vm: 'cache', options: { to: to.name } });
-    assert.ok(moved.ok, printed(moved));
+    const migrationResult = yield* op.run(owner, {
+      type: 'migrate',
+      vm: 'cache',
+      options: { to: to.name },
+    });
+    assert.ok(migrationResult.ok, errorTextOf(migrationResult));
     assert.ok(op.site.world.nowUs > 300 * SECOND_US);
   }));
 
@@ -45,13 +49,13 @@ it('a VM start waits five minutes for another host, and no second start begins m
     yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
     let answer = 'none';
     op.begin(owner, { type: 'start', vm: 'cache', host: to.name }, (outcome) => {
-      answer = outcome.ok ? outcome.value.host : printed(outcome);
+      answer = outcome.ok ? outcome.value.host : errorTextOf(outcome);
     });
     yield* op.sleep(30);
     const again = yield* op.run(owner, { type: 'start', vm: 'cache', host: owner.name });
-    assert.match(printed(again), /runs on .* already/);
+    assert.match(errorTextOf(again), /runs on .* already/);
     const stop = yield* op.run(owner, { type: 'stop', vm: 'cache', force: true });
-    assert.match(printed(stop), /is still starting/);
+    assert.match(errorTextOf(stop), /is still starting/);
     assert.equal(answer, 'none');
     yield* op.sleep(275);
     assert.deepEqual([answer, op.hostOf('cache')?.name], [to.name, to.name]);
@@ -59,11 +63,18 @@ it('a VM start waits five minutes for another host, and no second start begins m
 
 it('a migration and a VM start time out once progress reports stop', () =>
   play(HANGS, function* (op, owner, to) {
-    const moved = yield* op.run(owner, { type: 'migrate', vm: 'cache', options: { to: to.name } });
-    assert.match(printed(moved), /did not finish starting/);
+    const migrationResult = yield* op.run(owner, {
+      type: 'migrate',
+      vm: 'cache',
+      options: { to: to.name },
+    });
+    assert.match(errorTextOf(migrationResult), /did not finish starting/);
     assert.ok((yield* op.run(owner, { type: 'stop', vm: 'cache', force: true })).ok);
     const host = op.site.world.hostAt(to.index + 1).name;
-    assert.match(printed(yield* op.run(owner, { type: 'start', vm: 'cache', host })), /not answer/);
+    assert.match(
+      errorTextOf(yield* op.run(owner, { type: 'start', vm: 'cache', host })),
+      /not answer/,
+    );
   }));
 
 it('a VM that starts slowly does not delay the failover of other VMs', () =>

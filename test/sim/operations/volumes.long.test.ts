@@ -9,10 +9,11 @@ import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
 const pass = (_: unknown, __: unknown, done: Completion<void>): void => done(succeeded(undefined));
-const askNobody: HostVolumes['describe'] = (guest, wishes, done) => guest.describe?.(wishes, done);
+const askNobody: HostVolumes['describe'] = (guest, options, done) =>
+  guest.describe?.(options, done);
 /** Saying nothing would not do: the destination would then refuse a target that holds data. */
-const misname: HostVolumes['describe'] = (guest, wishes, done) =>
-  guest.describe?.(wishes, (described) => {
+const misname: HostVolumes['describe'] = (guest, options, done) =>
+  guest.describe?.(options, (described) => {
     const identity = { isDevice: true, issued: ['wwid:another'], inode: null, probe: null };
     const sourceVolumes = [{ file: '/images/files.raw', identity, samples: null }];
     if (described.ok) Object.assign(described.value.launch, { sourceVolumes });

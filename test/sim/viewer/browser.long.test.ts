@@ -6,7 +6,7 @@ import { Browser, hasBrowser } from '../../../bench/web-ui/browser.ts';
 import { loadScenario, timelineHtml } from '../../../sim/tools.ts';
 import { timelineOf } from './runs.ts';
 
-const FOLDER = new URL('../../../../build/page/', import.meta.url);
+const DIRECTORY = new URL('../../../../build/page/', import.meta.url);
 const MARKUP = '</script><img src=x>';
 const skip = hasBrowser() ? false : 'no chromium here: apt-get install -y chromium';
 
@@ -15,8 +15,8 @@ test('the trace viewer opens at the violation, filters events, and shows what an
 }, async (t) => {
   const checkers = [{ name: 'planted', audit: () => ({ message: MARKUP }) }];
   const timeline = timelineOf({ ...(await loadScenario('raft')), checkers }, 1);
-  const page = new URL('replay.html', FOLDER);
-  mkdirSync(FOLDER, { recursive: true });
+  const page = new URL('replay.html', DIRECTORY);
+  mkdirSync(DIRECTORY, { recursive: true });
   writeFileSync(page, timelineHtml(timeline));
   const browser = await Browser.open();
   t.after(() => browser.close());
@@ -26,7 +26,7 @@ test('the trace viewer opens at the violation, filters events, and shows what an
     Number(await browser.evaluate(`document.querySelectorAll('${selector}').length`));
   assert.equal(await count('li[aria-current=true]:last-child'), 1);
   assert.ok(timeline.rows.length > 500 && (await count('li')) < 50);
-  writeFileSync(new URL('replay.png', FOLDER), await browser.screenshot());
+  writeFileSync(new URL('replay.png', DIRECTORY), await browser.screenshot());
 
   await browser.evaluate(`filter.text.value = 'role,leader'; filter.changes.click();
     document.querySelector('li:last-child').click()`);

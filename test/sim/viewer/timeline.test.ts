@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadScenario } from '../../../sim/tools.ts';
-import { sketch } from '../../../sim/viewer/sketch.ts';
+import { formatPreview } from '../../../sim/viewer/preview.ts';
 import type { Timeline } from '../../../sim/viewer/timeline.ts';
 import type { Run } from '../../../sim/world/scenario.ts';
 import { timelineOf } from './runs.ts';
@@ -39,7 +39,7 @@ test("applying the recorded state changes yields the simulator's final state", a
   assert.ok(Number(lastValue(timeline, 0, 'commitIndex')) > 0);
   for (const [lane, state] of states.entries()) {
     for (const [field, value] of Object.entries(state ?? {})) {
-      assert.equal(lastValue(timeline, lane, field), sketch(value), field);
+      assert.equal(lastValue(timeline, lane, field), formatPreview(value), field);
     }
   }
 });
@@ -47,9 +47,9 @@ test("applying the recorded state changes yields the simulator's final state", a
 test("the viewer's summary of a cyclic object, a memory page or a long list is short", () => {
   const cycle: Record<string, unknown> = { list: Array(10_000).fill(1) };
   cycle['self'] = cycle;
-  assert.ok(sketch(cycle).length < 500);
+  assert.ok(formatPreview(cycle).length < 500);
   assert.equal(
-    sketch(new Map([['page', new Uint8Array(4096)]])),
+    formatPreview(new Map([['page', new Uint8Array(4096)]])),
     '{page: <4096 bytes 0000000000000000>}',
   );
 });

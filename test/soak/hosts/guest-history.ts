@@ -31,7 +31,7 @@ export class GuestHistory {
     this.#verdict = verdict;
   }
 
-  hear(host: string, line: string): void {
+  receive(host: string, line: string): void {
     const where = `${this.#vm} on ${host}`;
     if (line.includes('BAD page')) this.#verdict.fail('no corrupt memory', `${where}: BAD page`);
     else if (line.includes('BAD')) this.#verdict.fail('no lost write', `${where}: BAD block`);
@@ -65,7 +65,7 @@ export class GuestHistory {
     }
     // virtlogd delays the output by an unknown time, so only the counters are evidence.
     for (const counter of run.last === run.first ? [run.first, tick] : [tick])
-      this.#judge.hear({ instance: run.instance, counter, earliestNs: 0n, latestNs: 0n });
+      this.#judge.recordBeat({ instance: run.instance, counter, earliestNs: 0n, latestNs: 0n });
     run.last = tick;
     if (tick > this.highestTick) [this.highestTick, this.host] = [tick, host];
     const { violation } = this.#judge;

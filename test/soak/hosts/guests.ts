@@ -19,7 +19,7 @@ export class Guests {
     );
     this.#timer = setInterval(() => {
       for (const { vm, host, reader } of ports)
-        for (const line of reader.lines()) this.of(vm).hear(host.name, line);
+        for (const line of reader.lines()) this.of(vm).receive(host.name, line);
     }, READ_EVERY_MS);
   }
 

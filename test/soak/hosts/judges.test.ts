@@ -24,7 +24,7 @@ function failuresOf(
 ): readonly Criterion[] {
   const verdict = new Verdict();
   const history = new GuestHistory('vm', verdict);
-  for (const [host, ...lines] of outputs) for (const line of lines) history.hear(host, line);
+  for (const [host, ...lines] of outputs) for (const line of lines) history.receive(host, line);
   return verdict.failed;
 }
 

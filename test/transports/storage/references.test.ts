@@ -11,10 +11,10 @@ import { promisify } from 'node:util';
 import { MIB } from '../bulk-pair.ts';
 import { MEMORY, type Sent, sendMemory, writeDisk } from './shared-disk.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'dwcp-references-'));
-after(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), 'dwcp-references-'));
+after(() => rmSync(directory, { recursive: true }));
 const disk = (name: string, bytes?: Uint8Array, offset?: number): string =>
-  writeDisk(join(folder, name), bytes, offset);
+  writeDisk(join(directory, name), bytes, offset);
 const afterASecond = ({ wireBytes }: { readonly wireBytes: number }): boolean =>
   wireBytes > MIB / 2;
 
@@ -81,7 +81,7 @@ describe('on healthy storage', () => {
 });
 
 describe('on faulty storage', () => {
-  const library = join(folder, 'faulty-storage.so');
+  const library = join(directory, 'faulty-storage.so');
   const source = 'test/transports/storage/faulty-storage.cc';
   execFileSync('c++', ['-shared', '-fPIC', '-o', library, source, '-ldl']);
   const program = fileURLToPath(new URL('faulty-trial.js', import.meta.url));
@@ -89,7 +89,7 @@ describe('on faulty storage', () => {
   /** The program has to exit too, although its reads still hang. */
   async function sendWith(...names: readonly string[]): Promise<Sent> {
     const env = { ...process.env, LD_PRELOAD: library };
-    const args = [program, ...names.map((name) => join(folder, name))];
+    const args = [program, ...names.map((name) => join(directory, name))];
     const options = { env, timeout: 120_000, killSignal: 'SIGKILL' } as const;
     return JSON.parse((await promisify(execFile)(process.execPath, args, options)).stdout);
   }

@@ -79,9 +79,9 @@ export async function sendMemory(trial: Trial): Promise<readonly [Sent, ...Sent[
       for (const slice of slices) sender.send(slice);
     });
     assert.deepEqual(digestPages(to, 0, PAGES), digestPages(from, 0, PAGES));
-    const landed = createPageSet(PAGES);
-    receiver.takeWrittenChunks(landed);
-    assert.equal(landed.size(), PAGES);
+    const written = createPageSet(PAGES);
+    receiver.takeWrittenChunks(written);
+    assert.equal(written.size(), PAGES);
     source.setMaxBandwidth(0);
     return { ...(sender.counters() as Sent), refusedPages: receiver.counters().refusedPages };
   };

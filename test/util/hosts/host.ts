@@ -91,8 +91,8 @@ export class Host {
     const { number, mtu, files, local } = this.#options;
     const [program = '', ...args] = [...UNSHARE, 'bash', NAMESPACE_SCRIPT, 'host', files, local];
     const keeper = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'], detached: true });
-    const [said] = await Promise.race([once(keeper.stdout, 'data'), once(keeper, 'exit')]);
-    assert.equal(String(said), 'ready\n', `host ${this.name} did not start`);
+    const [output] = await Promise.race([once(keeper.stdout, 'data'), once(keeper, 'exit')]);
+    assert.equal(String(output), 'ready\n', `host ${this.name} did not start`);
     this.#keeper = keeper;
     const peer = `peer eth0 mtu ${mtu} netns ${this.pid}`;
     ip([`link add ${this.port} mtu ${mtu} master ${SWITCH.name} up type veth ${peer}`]);

@@ -1,7 +1,7 @@
 /** A Raft cluster is rebuilt from a backup around a running VM, and then threatens to become two. */
 import type { SimHost } from '../../../world/host.ts';
 import type { Command, ResultOf } from '../../operator/commands.ts';
-import { commits, printed } from '../../operator/hints.ts';
+import { canCommit, errorTextOf } from '../../operator/hints.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 import { memorySpec } from '../../site/catalog.ts';
@@ -24,14 +24,17 @@ export function* rebuildAndSplit(op: Operator): Script {
   if (keeper === undefined || isPbft(op, keeper)) return;
   yield* copyLocalDisk(op);
   for (const { name } of site.vms) if (name !== VM) yield* stop(op, name);
-  const { text } = yield* insist(op, keeper, { type: 'backup' });
+  const { text } = yield* retryUntilSuccess(op, keeper, { type: 'backup' });
   site.isBootstrappedTwice = true;
   yield* rebuild(op, keeper, text);
   yield* restartRestoredVm(op, keeper);
   yield* stop(op, VM);
   const survivor = op.pick(othersOf(op, keeper)) as SimHost;
-  yield* insist(op, survivor, { type: 'confirm', vm: VM });
-  yield* insist(op, survivor, { type: 'group', change: { type: 'add', host: keeper.name } });
+  yield* retryUntilSuccess(op, survivor, { type: 'confirm', vm: VM });
+  yield* retryUntilSuccess(op, survivor, {
+    type: 'group',
+    change: { type: 'add', host: keeper.name },
+  });
   for (const host of site.world.hosts) yield* awaitCommits(op, host);
   if (op.chance(50)) yield* recoverTwice(op, keeper, survivor);
   else yield* returnRemovedHosts(op, survivor);
@@ -67,10 +70,10 @@ function* returnRemovedHosts(op: Operator, survivor: SimHost): Script {
 }
 
 function* recoverAlone(op: Operator, host: SimHost): Script {
-  yield* insist(op, host, { type: 'recover', isDryRun: false });
+  yield* retryUntilSuccess(op, host, { type: 'recover', isDryRun: false });
   yield* awaitCommits(op, host);
-  yield* insist(op, host, { type: 'confirm', vm: VM });
-  yield* insist(op, host, { type: 'start', vm: VM, host: host.name });
+  yield* retryUntilSuccess(op, host, { type: 'confirm', vm: VM });
+  yield* retryUntilSuccess(op, host, { type: 'start', vm: VM, host: host.name });
 }
 
 /** The VM runs elsewhere, so `one-runner` objects if this start succeeds. */
@@ -99,12 +102,12 @@ function* rebuild(op: Operator, keeper: SimHost, backup: string): Script {
   }
   for (const host of founders) yield* awaitCommits(op, host);
   const at = op.pick(founders) as SimHost;
-  yield* insist(op, at, { type: 'restore', text: backup });
+  yield* retryUntilSuccess(op, at, { type: 'restore', text: backup });
   const vm = 'scratch';
-  yield* insist(op, at, { type: 'define', vm, spec: memorySpec(0) });
+  yield* retryUntilSuccess(op, at, { type: 'define', vm, spec: memorySpec(0) });
   for (let runs = 0; epoch < RUNS_MAX && runs <= epoch; runs += 1) {
-    yield* insist(op, at, { type: 'start', vm, host: at.name });
-    yield* insist(op, at, { type: 'stop', vm, force: true });
+    yield* retryUntilSuccess(op, at, { type: 'start', vm, host: at.name });
+    yield* retryUntilSuccess(op, at, { type: 'stop', vm, force: true });
   }
   site.machine(keeper).rejoin();
   unlock();
@@ -119,12 +122,12 @@ function* rebuild(op: Operator, keeper: SimHost, backup: string): Script {
 function* restartRestoredVm(op: Operator, at: SimHost): Script {
   const vm = 'files';
   if (!op.site.vms.some(({ name, domain }) => name === vm && domain === undefined)) return;
-  yield* insist(op, at, { type: 'confirm', vm });
-  yield* insist(op, at, { type: 'start', vm });
+  yield* retryUntilSuccess(op, at, { type: 'confirm', vm });
+  yield* retryUntilSuccess(op, at, { type: 'start', vm });
   const host = yield* copyLocalDisk(op);
   yield* stop(op, vm);
   if (host === undefined) return;
-  yield* insist(op, host, { type: 'start', vm });
+  yield* retryUntilSuccess(op, host, { type: 'start', vm });
   yield* stop(op, vm);
   op.site.world.sometimes('epilogue: a restored VM started after a migration');
 }
@@ -140,11 +143,11 @@ function* copyLocalDisk(op: Operator): Script<SimHost | undefined> {
 
 function* stop(op: Operator, vm: string): Script {
   const host = op.hostOf(vm);
-  if (host !== undefined) yield* insist(op, host, { type: 'stop', vm, force: true });
+  if (host !== undefined) yield* retryUntilSuccess(op, host, { type: 'stop', vm, force: true });
 }
 
 /** Repeats the command until it succeeds. */
-function* insist<C extends Command>(
+function* retryUntilSuccess<C extends Command>(
   op: Operator,
   at: SimHost,
   command: C,
@@ -152,7 +155,7 @@ function* insist<C extends Command>(
   let result: unknown;
   yield* demand(op, 'epilogue', 60, function* () {
     const outcome = yield* op.run(at, command);
-    if (!outcome.ok) return `${command.type} fails on ${at.name}: ${printed(outcome)}`;
+    if (!outcome.ok) return `${command.type} fails on ${at.name}: ${errorTextOf(outcome)}`;
     result = outcome.value;
     return null;
   });
@@ -161,7 +164,7 @@ function* insist<C extends Command>(
 
 function* awaitCommits(op: Operator, host: SimHost): Script {
   yield* demand(op, 'recovery', 60, function* () {
-    return (yield* commits(op, host)) ? null : `nothing is committed for ${host.name}`;
+    return (yield* canCommit(op, host)) ? null : `nothing is committed for ${host.name}`;
   });
 }
 

@@ -12,7 +12,7 @@ import { isPbft } from '../drills.ts';
 import { hold } from './held.ts';
 
 /** Bytes per second at which the first round outlasts the sequence. */
-const CRAWLING = 4_000;
+const SLOW_BYTES_PER_SEC = 4_000;
 
 /** A path at which no host has a file. */
 export function newDiskPath({ site }: Operator): string {
@@ -57,9 +57,9 @@ export function* deleteHeldCopy(op: Operator): Script {
     world.violate('epilogue', `files was cut over to the deleted ${vda}`);
   world.sometimes('epilogue: a held copy was deleted');
   yield* op.run(host, { type: 'cancel', migrationId });
-  const look = (): string | null =>
+  const check = (): string | null =>
     copies.of('files').length === 1 && place.qemu.isExecuting ? null : 'files does not stay';
-  yield* demand(op, 'epilogue', 30, holds(op, look));
+  yield* demand(op, 'epilogue', 30, holds(op, check));
 }
 
 /** A `loadvm` fails while the migration is held. QEMU aborts if it is migrated in that run state. */
@@ -75,7 +75,7 @@ export function* failLoadvm(op: Operator): Script {
   const migrationId = yield* hold(op, vm, host, { to: to.name, ...disks });
   if (migrationId === null) return;
   // The model has no `loadvm` during a migration of QEMU's own.
-  if (qemu.sending?.owesDevices !== true) {
+  if (qemu.sending?.hasUnsentDeviceState !== true) {
     qemu.enter('restore-vm');
     agents.log.vm(vm).isPausedByOperator = true;
     yield* op.run(host, { type: 'cutover', migrationId });
@@ -91,7 +91,7 @@ export function* snapshotInMigration(op: Operator): Script {
   const vm = op.site.vms.find(({ name, domain }) => name === 'db' && domain === undefined);
   const place = placeOf(op, vm?.name ?? '');
   if (vm === undefined || place === null || op.hasLocalDisk(vm.name)) return;
-  const options = { to: place.to.name, maxBandwidth: CRAWLING };
+  const options = { to: place.to.name, maxBandwidth: SLOW_BYTES_PER_SEC };
   let isMigrating = true;
   op.begin(place.host, { type: 'migrate', vm: vm.name, options }, () => {
     isMigrating = false;

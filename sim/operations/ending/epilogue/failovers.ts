@@ -18,9 +18,9 @@ function fenceableHost(op: Operator): SimHost | undefined {
 }
 
 function* demandRestart(op: Operator, after: string): Script {
-  const look = (): string | null =>
+  const check = (): string | null =>
     op.site.agents.log.vm(VM).runner === null ? `${VM} stays off after ${after}` : null;
-  yield* demand(op, 'restarts', 60, holds(op, look));
+  yield* demand(op, 'restarts', 60, holds(op, check));
 }
 
 /** The host crashes, and is back before anybody would fence it. */
@@ -46,7 +46,7 @@ export function* loseHeldEnds(op: Operator): Script {
   site.machine(to).powerOff(op.drawUs(0, 1), false);
   yield* demandRestart(op, 'its host and the destination of its held migration lost power');
   unlock();
-  site.machine(from).hurry();
+  site.machine(from).endOutageEarly();
   for (const host of others) {
     yield* demand(op, 'maintenance', 30, function* () {
       return (yield* setDrained(op, to, host, false)) ? null : `${host.name} cannot be opened`;

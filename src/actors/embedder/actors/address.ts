@@ -1,9 +1,9 @@
 /** Addresses that name a role instead of a host, and who has each role according to the log. */
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import type { Role } from '../../../protocols/messaging/types.ts';
-import { accept, type Form, record } from '../../../util/input/form.ts';
 import { guestName, nodeId } from '../../../util/input/name.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
 import { collectionName } from '../documents/arguments.ts';
 import { runningTerms } from '../elections/term.ts';
 
@@ -13,10 +13,10 @@ export type Resolution =
   | { readonly waits: string }
   | { readonly refusal: Refusal };
 
-type Log = ProtocolParts['applied']['machine'];
+type Log = ProtocolDependencies['applied']['machine'];
 
 interface Resolver {
-  readonly name: Form<string>;
+  readonly name: Validator<string>;
   /** As in `the owner of "web"`. */
   readonly noun: string;
   readonly resolve: (name: string, log: Log) => Resolution;
@@ -47,7 +47,7 @@ const NO_VM = refusal(
 );
 const NO_ROLE = refusal('ERR_DWCP_FEATURE', 'that host does not know this kind of address');
 
-const oneRole: Form<readonly [string, Resolver, unknown]> = {
+const oneRole: Validator<readonly [string, Resolver, unknown]> = {
   allowed: 'the name of a host, { ownerOf: vm } or { holderOf: name }',
   read: (value) => {
     const [first, ...others] = Object.entries(record.read(value) ?? {});
@@ -59,9 +59,9 @@ const oneRole: Form<readonly [string, Resolver, unknown]> = {
 /** Checks the second argument of `node.actor`. */
 export function acceptAddress(actor: string, address: unknown): string | Role {
   const what = `the host of actor "${actor}"`;
-  if (record.read(address) === null) return accept(nodeId, what, address);
-  const [kind, resolver, name] = accept(oneRole, what, address);
-  return { kind, name: accept(resolver.name, `${kind} of actor "${actor}"`, name) };
+  if (record.read(address) === null) return validateInput(nodeId, what, address);
+  const [kind, resolver, name] = validateInput(oneRole, what, address);
+  return { kind, name: validateInput(resolver.name, `${kind} of actor "${actor}"`, name) };
 }
 
 export function describeAddress(address: string | Role): string {
@@ -71,7 +71,7 @@ export function describeAddress(address: string | Role): string {
 
 export function resolve(
   { kind, name }: Role,
-  { ownership, applied }: Pick<ProtocolParts, 'ownership' | 'applied'>,
+  { ownership, applied }: Pick<ProtocolDependencies, 'ownership' | 'applied'>,
 ): Resolution {
   // While the log is being replayed, it names hosts that had the role long ago.
   if (ownership.hasCaughtUp?.() === false)
@@ -82,7 +82,7 @@ export function resolve(
 /** The log names a holder before its callback has begun, and after its signal is aborted. */
 export function isReadyFor(
   { kind, name }: Role,
-  { applied }: Pick<ProtocolParts, 'applied'>,
+  { applied }: Pick<ProtocolDependencies, 'applied'>,
 ): boolean {
   return kind !== 'holderOf' || runningTerms.get(applied)?.(name) === true;
 }

@@ -2,7 +2,7 @@
 import type { MessageType } from '../../../api.ts';
 import { MESSAGE_BYTES_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { shown } from '../../../util/input/form.ts';
+import { formatValue } from '../../../util/input/validator.ts';
 
 /** Throws `ERR_DWCP_USAGE` or `ERR_DWCP_LIMIT`. The result shares no memory with the embedder. */
 export function encode<T>(type: MessageType<T>, value: T, what: string): Uint8Array {
@@ -46,7 +46,7 @@ function verify<T>(type: MessageType<T>, value: T): void {
 /** Describes anything that can be thrown, without throwing itself. */
 export function textOf(thrown: unknown): string {
   try {
-    return thrown instanceof Error ? String(thrown.message) : shown(thrown);
+    return thrown instanceof Error ? String(thrown.message) : formatValue(thrown);
   } catch {
     return 'an exception that cannot be printed';
   }

@@ -2,12 +2,18 @@
 import type { ActorDefinition, ActorType } from '../../../api.ts';
 import { NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { accept, callable, type Form, list, record } from '../../../util/input/form.ts';
+import {
+  callable,
+  list,
+  record,
+  type Validator,
+  validateInput,
+} from '../../../util/input/validator.ts';
 
 export type AnyActorType = ActorType<unknown, unknown>;
 export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
 
-const actorName: Form<string> = {
+const actorName: Validator<string> = {
   allowed: `1 to ${NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
   read: (value) => {
     const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
@@ -15,7 +21,7 @@ const actorName: Form<string> = {
   },
 };
 
-const messageType: Form<unknown> = {
+const messageType: Validator<unknown> = {
   allowed: 'a protobuf message type with encode and decode, such as root.lookupType("Ping")',
   read: (value) => {
     const { encode, decode } = Object(value);
@@ -28,21 +34,21 @@ export function defineActor<State, Message, Reply = void>(
   definition: ActorDefinition<State, Message, Reply>,
 ): ActorDefinition<State, Message, Reply> {
   checkType(definition);
-  accept(callable, `initialState of actor "${definition.name}"`, definition.initialState);
-  accept(callable, `behavior of actor "${definition.name}"`, definition.behavior);
+  validateInput(callable, `initialState of actor "${definition.name}"`, definition.initialState);
+  validateInput(callable, `behavior of actor "${definition.name}"`, definition.behavior);
   return definition;
 }
 
 export function checkType(type: AnyActorType): void {
-  accept(record, 'an actor', type);
-  const name = accept(actorName, 'the name of an actor', type.name);
-  accept(messageType, `message of actor "${name}"`, type.message);
-  if (type.reply !== undefined) accept(messageType, `reply of actor "${name}"`, type.reply);
+  validateInput(record, 'an actor', type);
+  const name = validateInput(actorName, 'the name of an actor', type.name);
+  validateInput(messageType, `message of actor "${name}"`, type.message);
+  if (type.reply !== undefined) validateInput(messageType, `reply of actor "${name}"`, type.reply);
 }
 
 /** Checks the `actors` option of a node. */
 export function checkActors(definitions: readonly AnyActor[]): void {
-  accept(list, 'actors', definitions);
+  validateInput(list, 'actors', definitions);
   const names = new Set<string>();
   for (const definition of definitions) {
     const { name } = defineActor(definition);

@@ -10,15 +10,15 @@ import {
 } from '../../../protocols/messaging/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
-import type { ProtocolParts } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { PeerEvent } from '../../router.ts';
 import { isReadyFor, resolve } from './address.ts';
 import type { AnyActor } from './define.ts';
 import { TellFaults } from './faults.ts';
 import type { Delivery } from './instance.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
-import { NOT_HERE, RoleMail } from './role-mail.ts';
+import { NOT_ROLE_HOLDER_REFUSAL, RoleMail } from './role-mail.ts';
 import { Scheduler } from './scheduler.ts';
 import { Supervisor } from './supervisor.ts';
 
@@ -35,48 +35,55 @@ const TOO_MANY = refusal('ERR_DWCP_LIMIT', `${QUEUE_LENGTH_MAX} asks to that hos
  * The router calls it directly instead of through a mailbox, which could drop a frame. It runs none
  * of the embedder's code: only the scheduler does.
  */
-export class Exchange implements ActorRef<PeerNews> {
+export class Exchange implements ActorRef<PeerEvent> {
   readonly path: string;
   readonly incarnation: number;
   readonly scheduler: Scheduler;
   readonly supervisors: ReadonlyMap<string, Supervisor>;
   readonly roles: RoleMail;
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #faults: TellFaults;
   readonly #local: Route;
   readonly #peers = new Map<string, Peer>();
 
-  constructor(host: ActorHost, parts: ProtocolParts, definitions: readonly AnyActor[]) {
+  constructor(
+    host: ActorHost,
+    dependencies: ProtocolDependencies,
+    definitions: readonly AnyActor[],
+  ) {
     const scheduler = new Scheduler(host);
     this.path = scheduler.actor.path;
     this.incarnation = scheduler.actor.incarnation;
     this.scheduler = scheduler;
     const report = (error: DwcpError): void => {
-      parts.log({ code: error.code }, error.message);
-      parts.view.events$.next({ type: 'fault', error });
+      dependencies.log({ code: error.code }, error.message);
+      dependencies.view.events$.next({ type: 'fault', error });
     };
     this.supervisors = new Map(
-      definitions.map((one) => [one.name, new Supervisor(one, scheduler, parts.self, report)]),
+      definitions.map((definition) => [
+        definition.name,
+        new Supervisor(definition, scheduler, dependencies.self, report),
+      ]),
     );
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#faults = new TellFaults(scheduler, report);
     this.#local = {
-      asks: this.#asksTo(parts.self),
+      asks: this.#asksTo(dependencies.self),
       send: (subject, payload) => this.#deliver(subject, this.fromSelf(subject, payload)),
     };
     this.roles = new RoleMail({
       scheduler,
-      resolve: (role) => resolve(role, parts),
+      resolve: (role) => resolve(role, dependencies),
       awaitsLink: (to) => this.#awaitsLink(to),
       send: (to, { actor, payload, role, isTell }, onAnswer) =>
         this.ask(to, { actor, role: { ...role, isTell } }, payload, onAnswer),
     });
-    parts.applied.entryListeners.push(() => this.roles.retry());
+    dependencies.applied.entryListeners.push(() => this.roles.retry());
   }
 
-  tell(news: PeerNews): TellResult {
-    this.#peer(news.peer).hear(news);
-    if (news.type === 'linkUp') this.roles.retry();
+  tell(event: PeerEvent): TellResult {
+    this.#peer(event.peer).receive(event);
+    if (event.type === 'linkUp') this.roles.retry();
     return 'accepted';
   }
 
@@ -115,8 +122,8 @@ export class Exchange implements ActorRef<PeerNews> {
   }
 
   fromSelf(subject: Subject, payload: Uint8Array): Delivery {
-    const answer = (given: Answer): void => this.#local.asks.answered(subject, given);
-    return { from: this.#parts.self, payload, isAsk: subject.ask !== TELL, answer };
+    const answer = (reply: Answer): void => this.#local.asks.onAnswer(subject, reply);
+    return { from: this.#dependencies.self, payload, isAsk: subject.ask !== TELL, answer };
   }
 
   #deliver({ actor, role }: Subject, delivery: Delivery): void {
@@ -125,10 +132,12 @@ export class Exchange implements ActorRef<PeerNews> {
     if (role === undefined) return supervisor.deliver(delivery);
     // The role may pass to another host while the message is in the mailbox.
     const admit = (): boolean => {
-      const found = resolve(role, this.#parts);
+      const resolution = resolve(role, this.#dependencies);
       const isHere =
-        'host' in found && found.host === this.#parts.self && isReadyFor(role, this.#parts);
-      if (!isHere) delivery.answer(NOT_HERE);
+        'host' in resolution &&
+        resolution.host === this.#dependencies.self &&
+        isReadyFor(role, this.#dependencies);
+      if (!isHere) delivery.answer(NOT_ROLE_HOLDER_REFUSAL);
       // Deferred, so that the refusal of a tell that cannot be decoded comes first.
       else if (role.isTell) this.scheduler.defer(() => delivery.answer(new Uint8Array()));
       return isHere;
@@ -137,26 +146,26 @@ export class Exchange implements ActorRef<PeerNews> {
   }
 
   #awaitsLink(host: string): boolean {
-    const { self, group } = this.#parts;
+    const { self, group } = this.#dependencies;
     if (host === self || this.#peers.get(host)?.isLinked || !group.mayBeMember(host)) return false;
     group.needLink(host);
     return true;
   }
 
   #routeTo(host: string): Route | null {
-    const { self, group } = this.#parts;
+    const { self, group } = this.#dependencies;
     if (host === self) return this.#local;
     return group.mayBeMember(host) ? this.#peer(host) : null;
   }
 
   #peer(host: string): Peer {
-    const known = this.#peers.get(host);
-    if (known !== undefined) return known;
+    const knownPeer = this.#peers.get(host);
+    if (knownPeer !== undefined) return knownPeer;
     const peer: Peer = new Peer({
       host,
       asks: this.#asksTo(host),
       scheduler: this.scheduler,
-      group: this.#parts.group,
+      group: this.#dependencies.group,
       onUnused: () => void (this.#peers.get(host) === peer && this.#peers.delete(host)),
       deliver: (subject, delivery) => this.#deliver(subject, delivery),
     });

@@ -5,10 +5,10 @@ import { type Answer, type Role, TELL } from '../../../protocols/messaging/types
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import type { CallOptions, OpenCalls } from '../../../util/open-calls.ts';
-import type { Protocol, ProtocolParts } from '../../protocols.ts';
+import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
-import type { EmbedderParts } from '../parts.ts';
 import { startupGates } from '../startup-gate.ts';
 import { Succession } from '../succession.ts';
 import { acceptAddress, describeAddress } from './address.ts';
@@ -30,13 +30,13 @@ export class EmbedderActors {
   /** `onSpawned` shares the scheduler with the rest of the embedder's code. */
   constructor(
     definitions: readonly AnyActor[],
-    onSpawned?: (parts: ProtocolParts, scheduler: Scheduler) => void,
+    onSpawned?: (dependencies: ProtocolDependencies, scheduler: Scheduler) => void,
   ) {
     checkActors(definitions);
     this.#definitions = [...definitions];
-    const spawn: Protocol['spawn'] = (host, parts) => {
-      this.#exchange = new Exchange(host, parts, this.#definitions);
-      onSpawned?.(parts, this.#exchange.scheduler);
+    const spawn: Protocol['spawn'] = (host, dependencies) => {
+      this.#exchange = new Exchange(host, dependencies, this.#definitions);
+      onSpawned?.(dependencies, this.#exchange.scheduler);
       return this.#exchange;
     };
     this.protocols = [{ prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn }];
@@ -46,7 +46,7 @@ export class EmbedderActors {
     for (const supervisor of this.#exchange?.supervisors.values() ?? []) supervisor.stop();
   }
 
-  start({ node, calls, onException }: EmbedderParts): DwcpNode['actor'] {
+  start({ node, calls, onException }: EmbedderDependencies): DwcpNode['actor'] {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
@@ -100,7 +100,7 @@ function handleOf<Message, Reply>(
       let forget = (): void => {};
       try {
         const answer = await calls.begin<Answer>((done) => {
-          forget = exchange.ask(host, { actor: name }, payload, (given) => done(succeeded(given)));
+          forget = exchange.ask(host, { actor: name }, payload, (reply) => done(succeeded(reply)));
         }, accepted);
         return replyOf(type, host, answer);
       } finally {

@@ -4,7 +4,7 @@ import type { DwcpError } from '../../../util/errors.ts';
 import type { Scheduler } from './scheduler.ts';
 
 const PERIOD_US = 1_000_000;
-const PER_PERIOD_MAX = 16;
+const REPORTS_PER_PERIOD_MAX = 16;
 
 /** Within a period, each combination of host, actor and code is reported only once. */
 export class TellFaults {
@@ -19,7 +19,7 @@ export class TellFaults {
 
   report(actor: string, host: string, refusal: Refusal): void {
     const key = `${host} ${refusal.code} ${actor}`;
-    if (this.#reported.has(key) || this.#reported.size >= PER_PERIOD_MAX) return;
+    if (this.#reported.has(key) || this.#reported.size >= REPORTS_PER_PERIOD_MAX) return;
     if (this.#reported.size === 0) {
       this.#scheduler.setTimer('faults', PERIOD_US, () => this.#reported.clear());
     }

@@ -21,7 +21,7 @@ export interface Delivery {
   readonly admit?: () => boolean;
 }
 
-export interface InstanceParts {
+export interface InstanceDependencies {
   readonly definition: AnyActor;
   readonly node: DwcpNode;
   readonly timers: ActorTimers;
@@ -39,8 +39,8 @@ const NO_CONTENT = new Uint8Array();
 
 export class Instance implements Caller {
   readonly actor: string;
-  readonly #parts: InstanceParts;
-  readonly #life: AbortController;
+  readonly #dependencies: InstanceDependencies;
+  readonly #lifetime: AbortController;
   readonly #tools: ActorTools<unknown>;
   /** The asks that the behavior has seen and not answered, oldest first. */
   readonly #unanswered = new Set<Delivery>();
@@ -48,17 +48,17 @@ export class Instance implements Caller {
   #isAwaiting = false;
   #hasEnded = false;
 
-  constructor(parts: InstanceParts) {
-    const { node, timers, send } = parts;
-    this.#parts = parts;
-    this.actor = parts.definition.name;
-    this.#life = guardedController(parts.onAbortListenerThrew);
+  constructor(dependencies: InstanceDependencies) {
+    const { node, timers, send } = dependencies;
+    this.#dependencies = dependencies;
+    this.actor = dependencies.definition.name;
+    this.#lifetime = guardedController(dependencies.onAbortListenerThrew);
     this.#tools = {
       node,
-      signal: this.#life.signal,
-      send: (host, message) => this.#use(() => send(host, message)),
-      setTimer: (id, delayMs, message) => this.#use(() => timers.set(id, delayMs, message)),
-      cancelTimer: (id) => this.#use(() => timers.cancel(id)),
+      signal: this.#lifetime.signal,
+      send: (host, message) => this.#runTool(() => send(host, message)),
+      setTimer: (id, delayMs, message) => this.#runTool(() => timers.set(id, delayMs, message)),
+      cancelTimer: (id) => this.#runTool(() => timers.cancel(id)),
     };
   }
 
@@ -68,23 +68,23 @@ export class Instance implements Caller {
   }
 
   get hasEnded(): boolean {
-    return this.#hasEnded || this.#parts.isStopped();
+    return this.#hasEnded || this.#dependencies.isStopped();
   }
 
   start(): void {
-    this.#parts.succession.leaveBackground(this);
-    this.#run(() => this.#parts.definition.initialState({ ...this.#tools }));
+    this.#dependencies.succession.leaveBackground(this);
+    this.#run(() => this.#dependencies.definition.initialState({ ...this.#tools }));
   }
 
   handle(delivery: Delivery): void {
-    const { definition } = this.#parts;
+    const { definition } = this.#dependencies;
     const decoded = decode(definition.message, delivery.payload);
     if ('problem' in decoded) {
       delivery.answer(refusal('ERR_DWCP_PROTOCOL', `it cannot be decoded: ${decoded.problem}`));
       return;
     }
-    if (delivery.isAsk) this.#keepOpen(delivery);
-    const reply = (value: unknown): void => this.#use(() => this.#reply(delivery, value));
+    if (delivery.isAsk) this.#trackUnanswered(delivery);
+    const reply = (value: unknown): void => this.#runTool(() => this.#reply(delivery, value));
     const context = { ...this.#tools, from: delivery.from, reply };
     this.#run(() => definition.behavior(this.#state, decoded.value, context));
   }
@@ -92,7 +92,7 @@ export class Instance implements Caller {
   /** Makes this instance's tools and its pending promise do nothing. */
   end(): void {
     this.#hasEnded = true;
-    this.#parts.succession.enterBackground(this);
+    this.#dependencies.succession.enterBackground(this);
   }
 
   refuseUnanswered(cause: Refusal): void {
@@ -101,13 +101,13 @@ export class Instance implements Caller {
 
   /** Runs the embedder's listeners, so call it when everything else is in order. */
   abortSignal(): void {
-    this.#life.abort();
+    this.#lifetime.abort();
   }
 
   #run(code: () => unknown): void {
     try {
-      const state = this.#parts.succession.run(this, code);
-      if (isThenable(state)) this.#await(state);
+      const state = this.#dependencies.succession.run(this, code);
+      if (isThenable(state)) this.#awaitNextState(state);
       else this.#setState(state);
     } catch (thrown) {
       this.#crash(thrown);
@@ -116,11 +116,11 @@ export class Instance implements Caller {
 
   #setState(state: unknown): void {
     this.#state = state;
-    if (!this.hasEnded) this.#parts.succession.started(this);
+    if (!this.hasEnded) this.#dependencies.succession.started(this);
   }
 
-  #await(next: PromiseLike<unknown>): void {
-    const { succession, onResolved } = this.#parts;
+  #awaitNextState(next: PromiseLike<unknown>): void {
+    const { succession, onResolved } = this.#dependencies;
     this.#isAwaiting = true;
     succession.enterBackground(this);
     const resolved = (state: unknown): void => {
@@ -134,24 +134,24 @@ export class Instance implements Caller {
   }
 
   #crash(thrown: unknown): void {
-    if (!this.hasEnded) this.#parts.onCrash(thrown);
+    if (!this.hasEnded) this.#dependencies.onCrash(thrown);
   }
 
   /**
    * Runs a tool. Once the behavior has returned or awaited, the caller may be a callback in which
    * nobody would catch what the tool throws, so that crashes the actor instead.
    */
-  #use(tool: () => void): void {
+  #runTool(tool: () => void): void {
     if (this.hasEnded) return;
     try {
       tool();
     } catch (thrown) {
-      if (this.#parts.succession.isRunning(this)) throw thrown;
+      if (this.#dependencies.succession.isRunning(this)) throw thrown;
       this.#crash(thrown);
     }
   }
 
-  #keepOpen(delivery: Delivery): void {
+  #trackUnanswered(delivery: Delivery): void {
     this.#unanswered.add(delivery);
     if (this.#unanswered.size <= QUEUE_LENGTH_MAX) return;
     const [oldest] = this.#unanswered;
@@ -160,7 +160,7 @@ export class Instance implements Caller {
   }
 
   #reply(delivery: Delivery, value: unknown): void {
-    const { reply: type } = this.#parts.definition;
+    const { reply: type } = this.#dependencies.definition;
     if (!this.#unanswered.has(delivery)) return;
     try {
       this.#answer(delivery, type === undefined ? NO_CONTENT : encode(type, value, 'the reply'));

@@ -32,7 +32,7 @@ export class OpenAsks {
     this.#open.delete(ask);
   }
 
-  answered({ actor, ask }: Subject, answer: Answer): void {
+  onAnswer({ actor, ask }: Subject, answer: Answer): void {
     if (ask === TELL && !(answer instanceof Uint8Array)) this.#onRefusedTell(actor, answer);
     const onAnswer = this.#open.get(ask);
     this.#open.delete(ask);

@@ -5,7 +5,7 @@ import { TELL } from '../../../protocols/messaging/types.ts';
 import type { ActorRef } from '../../host/system.ts';
 import type { LinkCommand } from '../../link/reports.ts';
 import type { ProtocolGroup } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
+import type { PeerEvent } from '../../router.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { Delivery } from './instance.ts';
 import type { OpenAsks } from './open-asks.ts';
@@ -14,7 +14,7 @@ import type { Scheduler } from './scheduler.ts';
 export const PREFIX = 'actors';
 const RETRY_US = 10_000;
 
-export interface PeerParts {
+export interface PeerDependencies {
   readonly host: string;
   readonly asks: OpenAsks;
   readonly scheduler: Scheduler;
@@ -26,16 +26,16 @@ export interface PeerParts {
 
 export class Peer {
   readonly asks: OpenAsks;
-  readonly #parts: PeerParts;
+  readonly #dependencies: PeerDependencies;
   readonly #channel = new ActorChannel();
   #link: ActorRef<LinkCommand> | null = null;
   /** The frames that the link's mailbox had no room for. The window bounds them. */
   #unsent: Uint8Array[] = [];
   #isTicking = false;
 
-  constructor(parts: PeerParts) {
-    this.#parts = parts;
-    this.asks = parts.asks;
+  constructor(dependencies: PeerDependencies) {
+    this.#dependencies = dependencies;
+    this.asks = dependencies.asks;
   }
 
   get isLinked(): boolean {
@@ -52,26 +52,26 @@ export class Peer {
     if (!this.#isTicking) this.#keepLink();
   }
 
-  hear(news: PeerNews): void {
-    if (news.type === 'envelope') {
-      return this.#step({ type: 'frame', frame: news.envelope.body ?? new Uint8Array() });
+  receive(event: PeerEvent): void {
+    if (event.type === 'envelope') {
+      return this.#step({ type: 'frame', frame: event.envelope.body ?? new Uint8Array() });
     }
-    const link = news.type === 'linkUp' ? news.link : null;
+    const link = event.type === 'linkUp' ? event.link : null;
     if (link !== this.#link) {
       this.#link = link;
       this.#unsent = [];
       this.#step({ type: 'linkDown' });
     }
-    if (news.type === 'linkUp') {
-      this.#step({ type: 'linkUp', hasActors: news.features.includes(EMBEDDER_FEATURE) });
+    if (event.type === 'linkUp') {
+      this.#step({ type: 'linkUp', hasActors: event.features.includes(EMBEDDER_FEATURE) });
     } else if (this.#isIdle) {
-      this.#parts.onUnused();
+      this.#dependencies.onUnused();
     }
   }
 
   /** Asks for the link now, and again at each tick while a message or an ask is waiting. */
   #keepLink(): void {
-    const { host, scheduler, group, onUnused } = this.#parts;
+    const { host, scheduler, group, onUnused } = this.#dependencies;
     group.needLink(host);
     this.#isTicking = true;
     scheduler.setTimer(`tick ${host}`, TICK_US, () => {
@@ -84,7 +84,7 @@ export class Peer {
   }
 
   #step(input: ChannelInput): void {
-    const effects = this.#channel.step(input, this.#parts.scheduler.nowUs());
+    const effects = this.#channel.step(input, this.#dependencies.scheduler.nowUs());
     // Frames go first, because a delivery may be refused at once, which steps the channel again.
     for (const effect of effects) if (effect.type === 'transmit') this.#unsent.push(effect.frame);
     for (const effect of effects) this.#perform(effect);
@@ -95,13 +95,13 @@ export class Peer {
       case 'transmit':
         return this.#flush();
       case 'answered':
-        return this.asks.answered(effect.subject, effect.answer);
+        return this.asks.onAnswer(effect.subject, effect.answer);
       case 'lost':
         return this.asks.refuseAll(effect.refusal);
       case 'deliver': {
         const { session, subject, payload } = effect;
-        return this.#parts.deliver(subject, {
-          from: this.#parts.host,
+        return this.#dependencies.deliver(subject, {
+          from: this.#dependencies.host,
           payload,
           isAsk: subject.ask !== TELL,
           answer: (answer) => this.#step({ type: 'answer', session, subject, answer }),
@@ -111,7 +111,7 @@ export class Peer {
   }
 
   #flush(): void {
-    const { host, scheduler } = this.#parts;
+    const { host, scheduler } = this.#dependencies;
     for (let body = this.#unsent[0]; body !== undefined; body = this.#unsent[0]) {
       if (this.#link?.tell({ type: 'send', envelope: { to: PREFIX, body } }) === 'full') {
         return scheduler.setTimer(`flush ${host}`, RETRY_US, () => this.#flush());

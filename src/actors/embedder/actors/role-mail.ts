@@ -23,7 +23,7 @@ export interface RoleMessage {
   readonly onAnswer: (answer: Answer, to: string) => void;
 }
 
-export interface RoleMailParts {
+export interface RoleMailDependencies {
   readonly scheduler: Scheduler;
   readonly resolve: (role: Role) => Resolution;
   /** Asks for the link to `host`, and returns true while it is down. */
@@ -46,28 +46,34 @@ interface Queue {
   obstacle: string | null;
 }
 
-export const NOT_HERE: Refusal = refusal('ERR_DWCP_NOT_OWNER', 'that host does not have the role');
-const FULL = refusal('ERR_DWCP_LIMIT', `too many messages to roles are open (${QUEUE_BOUNDS})`);
+export const NOT_ROLE_HOLDER_REFUSAL: Refusal = refusal(
+  'ERR_DWCP_NOT_OWNER',
+  'that host does not have the role',
+);
+const QUEUE_FULL_REFUSAL = refusal(
+  'ERR_DWCP_LIMIT',
+  `too many messages to roles are open (${QUEUE_BOUNDS})`,
+);
 const TICK_US = 100_000;
 const TELL_WAIT_US = 30_000_000;
 
 export class RoleMail {
-  readonly #parts: RoleMailParts;
+  readonly #dependencies: RoleMailDependencies;
   readonly #queues = new Map<string, Queue>();
   readonly #tellDeadlinesUs = new Map<RoleMessage, number>();
   #count = 0;
   #bytes = 0;
   #isTicking = false;
 
-  constructor(parts: RoleMailParts) {
-    this.#parts = parts;
+  constructor(dependencies: RoleMailDependencies) {
+    this.#dependencies = dependencies;
   }
 
   send(message: RoleMessage): void {
     const { role, payload } = message;
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#dependencies;
     if (this.#count >= QUEUE_LENGTH_MAX || this.#bytes + payload.length > QUEUE_BYTES_MAX)
-      return this.#refuse(message, FULL);
+      return this.#refuse(message, QUEUE_FULL_REFUSAL);
     const key = keyOf(role);
     const queue = this.#queues.get(key) ?? { key, role, open: new Map(), obstacle: null };
     this.#queues.set(key, queue);
@@ -91,7 +97,7 @@ export class RoleMail {
     this.#bytes -= message.payload.length;
     forget?.();
     if (forget !== null) return null;
-    return late(queue.obstacle);
+    return timeoutRefusal(queue.obstacle);
   }
 
   /** Call it when the log or a link has changed. */
@@ -101,25 +107,26 @@ export class RoleMail {
   }
 
   #dispatch(queue: Queue, messages: Iterable<RoleMessage>): void {
-    const found = this.#parts.resolve(queue.role);
-    if ('waits' in found) queue.obstacle = found.waits;
-    else if ('host' in found && this.#parts.awaitsLink(found.host))
-      queue.obstacle = `${found.host} is unreachable`;
+    const resolution = this.#dependencies.resolve(queue.role);
+    if ('waits' in resolution) queue.obstacle = resolution.waits;
+    else if ('host' in resolution && this.#dependencies.awaitsLink(resolution.host))
+      queue.obstacle = `${resolution.host} is unreachable`;
     else {
       queue.obstacle = null;
       for (const message of [...messages].filter((each) => queue.open.get(each) === null)) {
-        if ('host' in found) this.#transmit(queue, message, found.host);
-        else this.#refuse(message, found.refusal);
+        if ('host' in resolution) this.#transmit(queue, message, resolution.host);
+        else this.#refuse(message, resolution.refusal);
       }
     }
   }
 
   #transmit(queue: Queue, message: RoleMessage, host: string): void {
-    const forget = this.#parts.send(host, message, (answer) => {
+    const forget = this.#dependencies.send(host, message, (answer) => {
       const isOverdue = !queue.open.has(message);
       if (isOverdue && !message.isTell) return;
-      if (!(answer instanceof Uint8Array) && answer.code === NOT_HERE.code) {
-        if (isOverdue) return this.#refuse(message, late(`${host} does not have the role`));
+      if (!(answer instanceof Uint8Array) && answer.code === NOT_ROLE_HOLDER_REFUSAL.code) {
+        if (isOverdue)
+          return this.#refuse(message, timeoutRefusal(`${host} does not have the role`));
         queue.open.set(message, null);
         queue.obstacle = `${host} and this host disagree about who that is`;
         return;
@@ -133,7 +140,9 @@ export class RoleMail {
   /** Deferred, because a caller that retries at once would never let the event loop turn. */
   #refuse(message: RoleMessage, refused: Refusal): void {
     this.withdraw(message);
-    this.#parts.scheduler.defer(() => message.onAnswer(refused, describeAddress(message.role)));
+    this.#dependencies.scheduler.defer(() =>
+      message.onAnswer(refused, describeAddress(message.role)),
+    );
   }
 
   /** A tell that is in a mailbox may still be handled or refused, so its answer is still heard. */
@@ -146,7 +155,7 @@ export class RoleMail {
 
   #keepTicking(): void {
     if (this.#isTicking || this.#count === 0) return;
-    const { scheduler } = this.#parts;
+    const { scheduler } = this.#dependencies;
     this.#isTicking = true;
     scheduler.setTimer('roles', TICK_US, () => {
       this.#isTicking = false;
@@ -160,7 +169,7 @@ export class RoleMail {
   }
 }
 
-function late(obstacle: string | null): Refusal {
+function timeoutRefusal(obstacle: string | null): Refusal {
   return refusal('ERR_DWCP_TIMEOUT', `it was not delivered in time, because ${obstacle}`);
 }
 

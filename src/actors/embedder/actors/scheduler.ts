@@ -21,7 +21,7 @@ type Message = { readonly type: 'wake' } | { readonly type: 'timer'; readonly fi
 const SLICE_US = 2_000;
 /** Ends a slice in a simulation too, where no time passes while code runs. */
 const SLICE_RUNS_MAX = 256;
-const REST_US = 1_000;
+const YIELD_US = 1_000;
 
 export class Scheduler {
   readonly actor: ActorRef<Message>;
@@ -32,7 +32,7 @@ export class Scheduler {
   #deferred: (() => void)[] = [];
   #clock: Pick<ActorContext<Message>, 'nowUs'> | null = null;
   #isAwake = false;
-  #isResting = false;
+  #isYielding = false;
   #isStopped = false;
 
   constructor(host: ActorHost) {
@@ -64,7 +64,7 @@ export class Scheduler {
 
   schedule(job: Job): void {
     this.#jobs.add(job);
-    if (!this.#isResting) this.#wake();
+    if (!this.#isYielding) this.#wake();
   }
 
   /** Calls `run` after the event loop has turned. */
@@ -94,12 +94,12 @@ export class Scheduler {
   #turn(message: Message, context: ActorContext<Message>): void {
     this.#isAwake = true;
     if (message.type === 'timer') message.fire();
-    if (!this.#isResting) this.#runSlice(context);
+    if (!this.#isYielding) this.#runSlice(context);
     const deferred = this.#deferred;
     this.#deferred = [];
     for (const run of deferred) run();
     // Work that the deferred calls have added waits for a rest, in case it defers more endlessly.
-    if (this.#jobs.size > 0 || this.#deferred.length > 0) this.#rest();
+    if (this.#jobs.size > 0 || this.#deferred.length > 0) this.#yieldBriefly();
     for (const [id, timer] of this.#timerChanges) {
       if (timer === null) context.cancelTimer(id);
       else
@@ -117,15 +117,15 @@ export class Scheduler {
       this.#jobs.delete(job);
       if (job.runOnce()) this.#jobs.add(job);
       runs += 1;
-      if (runs === SLICE_RUNS_MAX || context.nowUs() >= endUs) return this.#rest();
+      if (runs === SLICE_RUNS_MAX || context.nowUs() >= endUs) return this.#yieldBriefly();
     }
   }
 
-  #rest(): void {
-    if (this.#isResting) return;
-    this.#isResting = true;
-    this.setTimer('rest', REST_US, () => {
-      this.#isResting = false;
+  #yieldBriefly(): void {
+    if (this.#isYielding) return;
+    this.#isYielding = true;
+    this.setTimer('rest', YIELD_US, () => {
+      this.#isYielding = false;
     });
   }
 }

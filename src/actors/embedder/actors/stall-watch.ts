@@ -4,7 +4,7 @@ import type { Scheduler } from './scheduler.ts';
 
 const STALL_US = 30_000_000;
 
-export interface StallWatchParts {
+export interface StallWatchDependencies {
   readonly actor: string;
   readonly host: string;
   readonly scheduler: Scheduler;
@@ -12,34 +12,36 @@ export interface StallWatchParts {
 }
 
 export class StallWatch {
-  readonly #parts: StallWatchParts;
+  readonly #dependencies: StallWatchDependencies;
   /** Since when a message has waited for the current promise, or null. */
   #sinceUs: number | null = null;
   #isArmed = false;
 
-  constructor(parts: StallWatchParts) {
-    this.#parts = parts;
+  constructor(dependencies: StallWatchDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** A message waits for the actor's promise. Each promise is reported at most once. */
-  blocked(): void {
+  onBlocked(): void {
     if (this.#sinceUs !== null) return;
-    this.#sinceUs = this.#parts.scheduler.nowUs();
+    this.#sinceUs = this.#dependencies.scheduler.nowUs();
     if (!this.#isArmed) this.#arm(STALL_US);
   }
 
   /** The timer stays, so that a busy actor does not pay for one with each message. */
-  released(): void {
+  onUnblocked(): void {
     this.#sinceUs = null;
   }
 
   #arm(delayUs: number): void {
     this.#isArmed = true;
-    this.#parts.scheduler.setTimer(`stall ${this.#parts.actor}`, delayUs, () => this.#check());
+    this.#dependencies.scheduler.setTimer(`stall ${this.#dependencies.actor}`, delayUs, () =>
+      this.#check(),
+    );
   }
 
   #check(): void {
-    const { actor, host, scheduler, report } = this.#parts;
+    const { actor, host, scheduler, report } = this.#dependencies;
     this.#isArmed = false;
     if (this.#sinceUs === null) return;
     const leftUs = this.#sinceUs + STALL_US - scheduler.nowUs();

@@ -6,19 +6,19 @@ import {
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type Letter, Mailbox } from '../../host/mailbox.ts';
+import { Mailbox, type MailboxEntry } from '../../host/mailbox.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { handlerFailed } from '../guarded.ts';
-import type { EmbedderParts } from '../parts.ts';
 import { textOf } from './codec.ts';
 import type { AnyActor } from './define.ts';
-import { type Delivery, Instance, type InstanceParts } from './instance.ts';
+import { type Delivery, Instance, type InstanceDependencies } from './instance.ts';
 import type { Job, Scheduler } from './scheduler.ts';
 import { StallWatch } from './stall-watch.ts';
 import { type ActorTimer, ActorTimers } from './timers.ts';
 
-export interface SupervisorParts extends Pick<EmbedderParts, 'node' | 'onException'> {
-  readonly send: InstanceParts['send'];
-  readonly succession: InstanceParts['succession'];
+export interface SupervisorDependencies extends Pick<EmbedderDependencies, 'node' | 'onException'> {
+  readonly send: InstanceDependencies['send'];
+  readonly succession: InstanceDependencies['succession'];
   /** Makes the delivery of a timer's message. */
   readonly fromSelf: (payload: Uint8Array) => Delivery;
 }
@@ -28,9 +28,9 @@ const LONGEST_PAUSE_US = 5_000_000;
 /** An actor that has run for this long is again restarted without a pause. */
 const STABLE_US = 10_000_000;
 /** More than all messages and all live timers together. */
-const CROWDED = 3 * QUEUE_LENGTH_MAX;
+const MAILBOX_COMPACTION_THRESHOLD = 3 * QUEUE_LENGTH_MAX;
 
-const FULL = refusal('ERR_DWCP_LIMIT', `its mailbox is full (${QUEUE_BOUNDS})`);
+const MAILBOX_FULL_REFUSAL = refusal('ERR_DWCP_LIMIT', `its mailbox is full (${QUEUE_BOUNDS})`);
 const CRASH_HINT = 'It restarts from initialState. The exception is the cause of this error.';
 const SELF_ASK_HINT = 'An actor that awaits an ask to itself always times out: use send instead.';
 
@@ -42,7 +42,7 @@ export class Supervisor implements Job {
   readonly #stalls: StallWatch;
   #mailboxBytes = 0;
   /** Null until the node has started, and once it stops. */
-  #parts: SupervisorParts | null = null;
+  #dependencies: SupervisorDependencies | null = null;
   #instance: Instance | null = null;
   #isPaused = false;
   #nextPauseUs = 0;
@@ -57,47 +57,48 @@ export class Supervisor implements Job {
     this.#scheduler = scheduler;
     this.#stalls = new StallWatch({ actor: definition.name, host, scheduler, report });
     this.#timers = new ActorTimers(definition, scheduler, (timer) => {
-      if (this.#mailbox.size >= CROWDED) this.#dropEndedTimers();
+      if (this.#mailbox.size >= MAILBOX_COMPACTION_THRESHOLD) this.#dropEndedTimers();
       this.#mailbox.putReserved(timer);
       scheduler.schedule(this);
     });
   }
 
-  start(parts: SupervisorParts): void {
-    this.#parts = parts;
+  start(dependencies: SupervisorDependencies): void {
+    this.#dependencies = dependencies;
     this.#scheduler.schedule(this);
   }
 
   /** Does not wait for the actor's promise, which may never settle. */
   stop(): void {
-    this.#parts = null;
-    this.#stalls.released();
+    this.#dependencies = null;
+    this.#stalls.onUnblocked();
     this.#instance?.end();
     this.#instance?.abortSignal();
   }
 
   deliver(delivery: Delivery): void {
     const bytes = this.#mailboxBytes + delivery.payload.length;
-    if (bytes > QUEUE_BYTES_MAX || !this.#mailbox.offer(delivery)) return delivery.answer(FULL);
+    if (bytes > QUEUE_BYTES_MAX || !this.#mailbox.offer(delivery))
+      return delivery.answer(MAILBOX_FULL_REFUSAL);
     this.#mailboxBytes = bytes;
     this.#scheduler.schedule(this);
   }
 
   runOnce(): boolean {
-    if (this.#parts === null || this.#isPaused) return false;
+    if (this.#dependencies === null || this.#isPaused) return false;
     if (this.#instance === null) {
-      this.#startInstance(this.#parts);
+      this.#startInstance(this.#dependencies);
     } else if (!this.#instance.isAwaiting) {
-      const delivery = this.#take(this.#parts);
+      const delivery = this.#takeNextDelivery(this.#dependencies);
       if (delivery !== null && delivery.admit?.() !== false) this.#instance.handle(delivery);
     }
-    if (this.#mailbox.size === 0 || this.#parts === null) return false;
+    if (this.#mailbox.size === 0 || this.#dependencies === null) return false;
     if (this.#instance?.isAwaiting !== true) return true;
-    this.#stalls.blocked();
+    this.#stalls.onBlocked();
     return false;
   }
 
-  #take({ fromSelf }: SupervisorParts): Delivery | null {
+  #takeNextDelivery({ fromSelf }: SupervisorDependencies): Delivery | null {
     const next = this.#mailbox.take()?.message;
     if (next === undefined) return null;
     if ('id' in next) {
@@ -110,59 +111,61 @@ export class Supervisor implements Job {
 
   /** While the actor awaits, its callbacks may replace due timers without end. */
   #dropEndedTimers(): void {
-    for (let left = this.#mailbox.size; left > 0; left -= 1) {
-      const { message, reserved } = this.#mailbox.take() as Letter<Delivery | ActorTimer>;
+    for (let remaining = this.#mailbox.size; remaining > 0; remaining -= 1) {
+      const { message, reserved } = this.#mailbox.take() as MailboxEntry<Delivery | ActorTimer>;
       if (!reserved) this.#mailbox.offer(message);
       else if (message.payload !== null) this.#mailbox.putReserved(message);
     }
   }
 
-  #startInstance(parts: SupervisorParts): void {
+  #startInstance(dependencies: SupervisorDependencies): void {
     this.#scheduler.setTimer(this.#timerId, STABLE_US, () => {
       if (this.#instance === instance) this.#nextPauseUs = 0;
     });
     const instance: Instance = new Instance({
       definition: this.#definition,
-      node: parts.node,
+      node: dependencies.node,
       timers: this.#timers,
-      send: parts.send,
+      send: dependencies.send,
       isStopped: () => this.#scheduler.isStopped,
-      succession: parts.succession,
+      succession: dependencies.succession,
       onResolved: () => {
-        this.#stalls.released();
+        this.#stalls.onUnblocked();
         if (this.#mailbox.size > 0) this.#scheduler.schedule(this);
       },
-      onCrash: (thrown) => this.#crash(parts, instance, thrown),
+      onCrash: (thrown) => this.#crash(dependencies, instance, thrown),
       onAbortListenerThrew: (thrown) => {
-        const listener = `an abort listener of actor "${instance.actor}" on ${parts.node.id}`;
-        parts.onException(handlerFailed(listener, thrown));
+        const listener = `an abort listener of actor "${instance.actor}" on ${dependencies.node.id}`;
+        dependencies.onException(handlerFailed(listener, thrown));
       },
     });
     this.#instance = instance;
     instance.start();
   }
 
-  #crash(parts: SupervisorParts, instance: Instance, thrown: unknown): void {
+  #crash(dependencies: SupervisorDependencies, instance: Instance, thrown: unknown): void {
     const text = textOf(thrown);
     const crashed = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
     instance.end();
-    parts.succession.crashed(instance, text);
+    dependencies.succession.crashed(instance, text);
     instance.refuseUnanswered(crashed);
     this.#instance = null;
-    this.#stalls.released();
+    this.#stalls.onUnblocked();
     this.#timers.cancelAll();
     let hadLocalAsk = false;
     // These messages were meant for the state that has just been lost.
     while (this.#mailbox.size > 0) {
-      const delivery = this.#take(parts);
+      const delivery = this.#takeNextDelivery(dependencies);
       delivery?.answer(crashed);
-      hadLocalAsk ||= delivery?.isAsk === true && delivery.from === parts.node.id;
+      hadLocalAsk ||= delivery?.isAsk === true && delivery.from === dependencies.node.id;
     }
     this.#restartLater();
-    const what = `actor "${this.#definition.name}" on ${parts.node.id} crashed: ${text}`;
+    const what = `actor "${this.#definition.name}" on ${dependencies.node.id} crashed: ${text}`;
     const mayHaveAskedItself = instance.isAwaiting && hadLocalAsk && isTimeout(thrown);
     const hint = mayHaveAskedItself ? `${CRASH_HINT} ${SELF_ASK_HINT}` : CRASH_HINT;
-    parts.onException(new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause: thrown, hint }));
+    dependencies.onException(
+      new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause: thrown, hint }),
+    );
     instance.abortSignal();
   }
 

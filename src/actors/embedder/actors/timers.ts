@@ -5,7 +5,7 @@ import {
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { accept, type Form } from '../../../util/input/form.ts';
+import { type Validator, validateInput } from '../../../util/input/validator.ts';
 import { encode } from './codec.ts';
 import type { AnyActorType } from './define.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -16,12 +16,12 @@ export interface ActorTimer {
   payload: Uint8Array | null;
 }
 
-const timerId: Form<string> = {
+const timerId: Validator<string> = {
   allowed: 'text of at most 1024 characters',
   read: (value) => (typeof value === 'string' && value.length <= 1024 ? value : null),
 };
 
-const delay: Form<number> = {
+const delay: Validator<number> = {
   allowed: 'a finite number of milliseconds',
   read: (value) => (typeof value === 'number' && Number.isFinite(value) ? value : null),
 };
@@ -40,9 +40,11 @@ export class ActorTimers {
   }
 
   set(id: string, delayMs: number, message: unknown): void {
-    accept(timerId, 'the id of a timer', id);
+    validateInput(timerId, 'the id of a timer', id);
     // As with setTimeout, a time that has passed means soon.
-    const delayUs = Math.ceil(Math.max(1, accept(delay, 'the delay of a timer', delayMs)) * 1000);
+    const delayUs = Math.ceil(
+      Math.max(1, validateInput(delay, 'the delay of a timer', delayMs)) * 1000,
+    );
     const timer = { id, payload: encode(this.#type.message, message, 'the message of a timer') };
     this.cancel(id);
     const bytes = this.#bytes + timer.payload.length;

@@ -2,19 +2,19 @@
 import type { CallOptions, Lease } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { isIdentity } from '../../../protocols/ownership/upgrade.ts';
-import { accept, type Form, record } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
+import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
 import { acceptCallOptions } from '../call-options.ts';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 const NAME_BYTES_MAX = 255;
 
-export const collectionName: Form<string> = {
+export const collectionName: Validator<string> = {
   allowed: '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
   read: nodeId.read,
 };
 
-export const documentName: Form<string> = {
+export const documentName: Validator<string> = {
   allowed: `a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`,
   read: (value) => {
     const isText = typeof value === 'string' && value !== '' && !/\p{Cs}/u.test(value);
@@ -22,17 +22,17 @@ export const documentName: Form<string> = {
   },
 };
 
-const parser: Form<unknown> = {
+const parser: Validator<unknown> = {
   allowed: 'a function that returns the value or throws',
   read: (value) => (typeof value === 'function' ? value : null),
 };
 
-const revision: Form<number> = {
+const revision: Validator<number> = {
   allowed: "a document's revision, or 0 if the document must not exist",
   read: (value) => (Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : null),
 };
 
-const lease: Form<Lease> = {
+const lease: Validator<Lease> = {
   allowed: 'the lease that node.elect passed to its callback, or a copy of it',
   read: (value) => {
     const { name, token, cluster } = record.read(value) ?? {};
@@ -42,18 +42,18 @@ const lease: Form<Lease> = {
   },
 };
 
-const writeOption: Form<unknown> = {
+const writeOption: Validator<unknown> = {
   allowed: 'ifRevision, ifHeld, signal or timeoutMs',
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
 };
 
 export function acceptCollection(name: unknown, options: unknown): void {
-  accept(collectionName, 'the name of a collection', name);
-  accept(parser, `"parse" of the collection "${name}"`, record.read(options)?.['parse']);
+  validateInput(collectionName, 'the name of a collection', name);
+  validateInput(parser, `"parse" of the collection "${name}"`, record.read(options)?.['parse']);
 }
 
 export function acceptName(name: unknown): string {
-  return accept(documentName, 'the name of a document', name);
+  return validateInput(documentName, 'the name of a document', name);
 }
 
 export function acceptCall(options: unknown): CallOptions {
@@ -64,11 +64,11 @@ export function acceptWrite(
   options: unknown = {},
 ): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
   // A misspelt `ifRevision` would silently make the write unconditional.
-  const { ifRevision, ifHeld, ...others } = accept(record, 'the options', options);
-  for (const key of Object.keys(others)) accept(writeOption, 'an option of a write', key);
+  const { ifRevision, ifHeld, ...others } = validateInput(record, 'the options', options);
+  for (const key of Object.keys(others)) validateInput(writeOption, 'an option of a write', key);
   return {
     ...acceptCall(others),
-    ifRevision: ifRevision === undefined ? null : accept(revision, 'ifRevision', ifRevision),
-    ifHeld: ifHeld === undefined ? null : accept(lease, 'ifHeld', ifHeld),
+    ifRevision: ifRevision === undefined ? null : validateInput(revision, 'ifRevision', ifRevision),
+    ifHeld: ifHeld === undefined ? null : validateInput(lease, 'ifHeld', ifHeld),
   };
 }

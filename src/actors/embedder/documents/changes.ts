@@ -1,7 +1,7 @@
 /** The changes that this host applies to the embedder's documents, across snapshots and eras. */
 import { type Observable, Subject } from 'rxjs';
 import type { Revision } from '../../../ports/ownership/collections.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
 
 export interface KeyChange {
   readonly key: string;
@@ -10,14 +10,14 @@ export interface KeyChange {
 }
 
 export function changesOf(
-  applied: ProtocolParts['applied'],
+  applied: ProtocolDependencies['applied'],
   stopped$: Observable<unknown>,
 ): Observable<KeyChange> {
   const changes$ = new Subject<KeyChange>();
   // The embedder's code must not run inside the state machine, so it is called from a microtask.
-  const later = (deliver: () => void): void => void Promise.resolve().then(deliver);
+  const defer = (deliver: () => void): void => void Promise.resolve().then(deliver);
   const onChange = (key: string, now: Revision | null): void => {
-    if (changes$.observed) later(() => changes$.next({ key, now }));
+    if (changes$.observed) defer(() => changes$.next({ key, now }));
   };
   let watched = applied.machine.collections;
   watched.onChange = onChange;
@@ -30,6 +30,6 @@ export function changesOf(
     watched.onChange = onChange;
     watched.reportChangesSince(before.byKey);
   });
-  stopped$.subscribe({ complete: () => later(() => changes$.complete()) });
+  stopped$.subscribe({ complete: () => defer(() => changes$.complete()) });
   return changes$;
 }

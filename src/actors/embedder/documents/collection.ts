@@ -16,50 +16,50 @@ import type {
   WriteResult,
 } from '../../../ports/ownership/collections.ts';
 import { DwcpError, outcomeOf } from '../../../util/errors.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { isKnownToBeOver } from '../elections/term.ts';
-import { guarded } from '../guarded.ts';
-import type { EmbedderParts } from '../parts.ts';
+import { guardObservable } from '../guarded.ts';
 import { acceptCall, acceptCollection, acceptName, acceptWrite } from './arguments.ts';
 import type { KeyChange } from './changes.ts';
-import { leaseLost, queueFull, refusalOf, timedOut } from './errors.ts';
+import { leaseLostError, queueFullError, refusalOf, timeoutError } from './errors.ts';
 import type { DocumentCall, DocumentProposer } from './proposer.ts';
 import { decodeValue, encodeValue } from './values.ts';
 
-export interface CollectionParts
-  extends Pick<EmbedderParts, 'calls' | 'onException'>,
-    Pick<ProtocolParts, 'applied'> {
+export interface CollectionDependencies
+  extends Pick<EmbedderDependencies, 'calls' | 'onException'>,
+    Pick<ProtocolDependencies, 'applied'> {
   readonly proposer: DocumentProposer;
   readonly changes$: Observable<KeyChange>;
 }
 
 export class Collection<T> implements Documents<T> {
   readonly changes$: Observable<DocumentChange<T>>;
-  readonly #parts: CollectionParts;
+  readonly #dependencies: CollectionDependencies;
   readonly #name: string;
   readonly #prefix: string;
   readonly #parse: (value: unknown) => T;
 
-  constructor(parts: CollectionParts, name: string, options: DocumentsOptions<T>) {
+  constructor(dependencies: CollectionDependencies, name: string, options: DocumentsOptions<T>) {
     acceptCollection(name, options);
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#name = name;
     this.#prefix = `${name}/`;
     this.#parse = options.parse.bind(options);
-    const own$ = parts.changes$.pipe(mergeMap((change) => this.#decodeChange(change)));
-    this.changes$ = guarded(own$, `changes$ of "${name}"`, parts.onException);
+    const own$ = dependencies.changes$.pipe(mergeMap((change) => this.#decodeChange(change)));
+    this.changes$ = guardObservable(own$, `changes$ of "${name}"`, dependencies.onException);
   }
 
   async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
     const key = this.#prefix + acceptName(name);
     await this.#call(`read ${this.#describe(name)}`, null, acceptCall(options));
-    const found = this.#parts.applied.machine.collections.byKey.get(key);
+    const found = this.#dependencies.applied.machine.collections.byKey.get(key);
     return found === undefined ? null : this.#decode(key, found);
   }
 
   async list(options?: CallOptions): Promise<readonly StoredDocument<T>[]> {
     await this.#call(`list the documents of "${this.#name}"`, null, acceptCall(options));
-    return [...this.#parts.applied.machine.collections.byKey]
+    return [...this.#dependencies.applied.machine.collections.byKey]
       .filter(([key]) => key.startsWith(this.#prefix))
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([key, found]) => this.#decode(key, found));
@@ -74,9 +74,14 @@ export class Collection<T> implements Documents<T> {
     await this.#write(`delete ${this.#describe(acceptName(name))}`, name, null, options);
   }
 
-  async #write(what: string, name: string, text: string | null, given: unknown): Promise<number> {
-    const { ifRevision, ifHeld, ...options } = acceptWrite(given);
-    const guard = ifHeld && { ifHeld: guardOf(what, ifHeld) };
+  async #write(
+    what: string,
+    name: string,
+    text: string | null,
+    rawOptions: unknown,
+  ): Promise<number> {
+    const { ifRevision, ifHeld, ...options } = acceptWrite(rawOptions);
+    const guard = ifHeld && { ifHeld: leaseGuardOf(what, ifHeld) };
     const write = { key: this.#prefix + name, text, ifRevision, ...guard };
     const result = (await this.#call(what, write, options)) as WriteResult;
     const refusal = refusalOf(what, write, result);
@@ -90,17 +95,17 @@ export class Collection<T> implements Documents<T> {
     write: DocumentWrite | null,
     options: CallOptions,
   ): Promise<WriteResult | null> {
-    const { calls, proposer } = this.#parts;
+    const { calls, proposer } = this.#dependencies;
     let call: DocumentCall | undefined;
     try {
       return await calls.begin<WriteResult | null>((done) => {
         call = { write, done };
-        if (!proposer.submit(call)) throw queueFull(what);
+        if (!proposer.submit(call)) throw queueFullError(what);
       }, options);
     } catch (error) {
       if (call !== undefined) proposer.withdraw(call);
       if (!(error instanceof DwcpError) || error.code !== 'ERR_DWCP_TIMEOUT') throw error;
-      throw timedOut(what, proposer.obstacle() ?? error.message, write !== null);
+      throw timeoutError(what, proposer.obstacle() ?? error.message, write !== null);
     }
   }
 
@@ -109,7 +114,7 @@ export class Collection<T> implements Documents<T> {
     if (now === null) return of({ name: key.slice(this.#prefix.length), value: null, revision: 0 });
     const decoded = outcomeOf(() => this.#decode(key, now));
     if (decoded.ok) return of(decoded.value);
-    this.#parts.onException(decoded.error);
+    this.#dependencies.onException(decoded.error);
     return EMPTY;
   }
 
@@ -125,7 +130,7 @@ export class Collection<T> implements Documents<T> {
 }
 
 /** Copies the lease, which the caller could change while the write waits. */
-function guardOf(what: string, lease: Lease): LeaseId {
-  if (isKnownToBeOver(lease)) throw leaseLost(what, lease);
+function leaseGuardOf(what: string, lease: Lease): LeaseId {
+  if (isKnownToBeOver(lease)) throw leaseLostError(what, lease);
   return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

@@ -20,14 +20,14 @@ export function refusalOf(
     case 'written':
       return null;
     case 'conflict': {
-      const found = revision === 0 ? 'it does not exist' : `it has revision ${revision}`;
-      const why = `${found}, but ifRevision is ${ifRevision}`;
+      const actualState = revision === 0 ? 'it does not exist' : `it has revision ${revision}`;
+      const why = `${actualState}, but ifRevision is ${ifRevision}`;
       return new DwcpError('ERR_DWCP_CONFLICT', `cannot ${what}: ${why}`, {
         hint: 'Read the document again, and repeat the change if it is still needed.',
       });
     }
     case 'leaseLost':
-      return leaseLost(what, ifHeld as LeaseId);
+      return leaseLostError(what, ifHeld as LeaseId);
     case 'full': {
       const { documents, totalBytes } = COLLECTION_LIMITS;
       const why = `all collections together may hold ${documents} documents and ${formatBytes(totalBytes)}`;
@@ -51,28 +51,28 @@ export function refusalOf(
   }
 }
 
-export function leaseLost(what: string, { name, token }: LeaseId): DwcpError {
+export function leaseLostError(what: string, { name, token }: LeaseId): DwcpError {
   const why = `the lease "${name}" with token ${token} is lost`;
   return new DwcpError('ERR_DWCP_LEASE_LOST', `cannot ${what}: ${why}`, {
     hint: 'Do not repeat the write. Leave the work to the next holder.',
   });
 }
 
-export function queueFull(what: string): DwcpError {
+export function queueFullError(what: string): DwcpError {
   const why = `this host already queues its limit of ${QUEUE_LIMITS.calls} calls or ${formatBytes(QUEUE_LIMITS.bytes)}`;
   return new DwcpError('ERR_DWCP_LIMIT', `cannot ${what}: ${why}`, {
     hint: 'Wait for earlier calls to finish, then try again.',
   });
 }
 
-export function olderRelease(hosts: readonly string[]): DwcpError {
+export function olderReleaseError(hosts: readonly string[]): DwcpError {
   const what = `documents are not available while an older release of dwcp runs on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
   });
 }
 
-export function timedOut(what: string, why: string, isWrite: boolean): DwcpError {
+export function timeoutError(what: string, why: string, isWrite: boolean): DwcpError {
   const outcome = isWrite ? ', so the outcome is unknown' : '';
   return new DwcpError('ERR_DWCP_TIMEOUT', `the call to ${what} timed out${outcome}: ${why}`, {
     hint: isWrite

@@ -17,11 +17,11 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { notTaken } from '../../consensus/change-errors.ts';
+import { changeRejectedError } from '../../consensus/change-errors.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
-import type { ProtocolParts } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
-import { olderRelease } from './errors.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { PeerEvent } from '../../router.ts';
+import { olderReleaseError } from './errors.ts';
 
 export interface DocumentCall extends QueuedCall {
   /** Called once this host has applied the call's batch. The result is null for a read. */
@@ -29,7 +29,7 @@ export interface DocumentCall extends QueuedCall {
 }
 
 type Message =
-  | PeerNews
+  | PeerEvent
   | { readonly type: 'due' }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
 
@@ -41,18 +41,18 @@ const MAILBOX_LIMIT = 1024;
 
 export class DocumentProposer {
   readonly actor: ActorRef<Message>;
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #queue = new CallQueue<DocumentCall>(() => this.#hasLeases);
   #phase: 'idle' | 'due' | 'proposing' = 'idle';
 
-  constructor(host: ActorHost, parts: ProtocolParts) {
-    this.#parts = parts;
+  constructor(host: ActorHost, dependencies: ProtocolDependencies) {
+    this.#dependencies = dependencies;
     this.actor = host.spawn<null, Message>({
       name: 'documents',
       mailboxLimit: MAILBOX_LIMIT,
       initialState: () => null,
       behavior: (_, message, context) => {
-        if (message.type === 'answered') this.#answered(message.outcome, context);
+        if (message.type === 'answered') this.#onProposalAnswer(message.outcome, context);
         // Any message will do, because `due` is lost if news of links has filled the mailbox.
         else if (this.#phase === 'due') this.#propose(context);
         return null;
@@ -75,17 +75,17 @@ export class DocumentProposer {
 
   /** Why no batch can be proposed now, or null. */
   obstacle(): string | null {
-    const { ownership, applied } = this.#parts;
+    const { ownership, applied } = this.#dependencies;
     const { leader, problem } = ownership.group();
     if (leader === null) return problem ?? 'the cluster has no leader';
     if (ownership.hasCaughtUp?.() === false) return 'this host is still catching up with the log';
     if (applied.machine.isUpgraded) return null;
-    const hosts = applied.machine.upgrade.waitsFor().join(', ') || 'every host';
+    const hosts = applied.machine.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
     return `documents are not available until this release of dwcp has run on ${hosts}`;
   }
 
   get #hasLeases(): boolean {
-    return this.#parts.applied.machine.upgrade.hasLeases;
+    return this.#dependencies.applied.machine.upgrade.hasLeases;
   }
 
   #propose(context: Context): void {
@@ -94,10 +94,10 @@ export class DocumentProposer {
       return;
     }
     const older = this.#olderHosts();
-    if (older.length > 0) return this.#fail(olderRelease(older), context);
+    if (older.length > 0) return this.#fail(olderReleaseError(older), context);
     if (this.obstacle() !== null) return this.#retry(context);
     this.#phase = 'proposing';
-    const { self: host, group, ownership } = this.#parts;
+    const { self: host, group, ownership } = this.#dependencies;
     const { sequence, writes } = this.#queue.open();
     const command = { type: 'batch', host, bootCount: group.bootCount, sequence, writes } as const;
     const done = context.completion<OwnershipAnswer>((outcome) => ({ type: 'answered', outcome }));
@@ -106,20 +106,20 @@ export class DocumentProposer {
 
   /** A host that has never started is not among them: it may be starting now, so calls wait. */
   #olderHosts(): readonly string[] {
-    const { ownership, applied } = this.#parts;
+    const { ownership, applied } = this.#dependencies;
     const { machine } = applied;
     if (ownership.hasCaughtUp?.() === false || machine.isUpgraded) return [];
-    return machine.upgrade.waitsFor().filter((host) => machine.bootOf(host) !== null);
+    return machine.upgrade.hostsBlockingUpgrade().filter((host) => machine.bootOf(host) !== null);
   }
 
-  #answered(outcome: Outcome<OwnershipAnswer>, context: Context): void {
+  #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: Context): void {
     if (!outcome.ok) {
       // A full queue may have refused only the repetition of a batch that was applied.
       const isBusy = outcome.error.code === 'ERR_DWCP_LIMIT';
       return isBusy ? this.#retry(context) : this.#fail(outcome.error, context);
     }
-    if (!outcome.value.ok) return this.#fail(notTaken(outcome.value.code), context);
-    const { self, group, applied } = this.#parts;
+    if (!outcome.value.ok) return this.#fail(changeRejectedError(outcome.value.code), context);
+    const { self, group, applied } = this.#dependencies;
     const id = { bootCount: group.bootCount, sequence: this.#queue.open().sequence };
     const results = applied.machine.collections.resultsOf(self, id)?.values();
     // While a host becomes a voter, the state machine that serves reads may lag the one that answers.
@@ -135,7 +135,7 @@ export class DocumentProposer {
   }
 
   #endHeldBack(outcome: Outcome<WriteResult>, context: Context): void {
-    for (const call of this.#queue.open().heldBack) {
+    for (const call of this.#queue.open().deferredCalls) {
       this.#queue.withdraw(call);
       context.effect(() => call.done(outcome));
     }

@@ -2,41 +2,51 @@
 import type { DwcpNode, NodeEvent } from '../../../api.ts';
 import type { PreparationRequest, Preparations } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import type { EmbedderParts } from '../parts.ts';
-import { notComing, Preparation } from './preparation.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
+import { arrivalCancelledError, Preparation } from './preparation.ts';
 import { acceptRegistration, type Registration } from './registration.ts';
-import { Registrations, type RegistrationsParts } from './registrations.ts';
+import { Registrations, type RegistrationsDependencies } from './registrations.ts';
+import {
+  type HostFacts,
+  isFrozen,
+  presentGuest,
+  type StayDependencies,
+  VmResidency,
+} from './residency.ts';
 import { Signals } from './signals.ts';
-import { type HostFacts, isFrozen, presentGuest, Stay, type StayParts } from './stay.ts';
 
 export class EachVm implements Preparations {
   readonly #facts: HostFacts;
-  readonly #parts: StayParts & RegistrationsParts;
+  readonly #dependencies: StayDependencies & RegistrationsDependencies;
   readonly #registrations: Registrations;
   readonly #preparations = new Map<string, Preparation>();
-  readonly #stays = new Map<string, Stay>();
-  #onException: EmbedderParts['onException'] = () => {};
+  readonly #residencies = new Map<string, VmResidency>();
+  #onException: EmbedderDependencies['onException'] = () => {};
   #lastId = 0;
   #isWatching = false;
   #isStopped = false;
 
-  constructor(facts: HostFacts, parts: RegistrationsParts) {
-    const onException: EmbedderParts['onException'] = (error) => this.#onException(error);
+  constructor(facts: HostFacts, dependencies: RegistrationsDependencies) {
+    const onException: EmbedderDependencies['onException'] = (error) => this.#onException(error);
     this.#facts = facts;
-    this.#parts = { ...parts, onException, signals: new Signals(parts.scheduler, onException) };
-    this.#registrations = new Registrations(parts, (ended) => this.#unregistered(ended));
+    this.#dependencies = {
+      ...dependencies,
+      onException,
+      signals: new Signals(dependencies.scheduler, onException),
+    };
+    this.#registrations = new Registrations(dependencies, (ended) => this.#unregistered(ended));
   }
 
-  start({ onException }: EmbedderParts): DwcpNode['eachVm'] {
+  start({ onException }: EmbedderDependencies): DwcpNode['eachVm'] {
     this.#onException = onException;
     return (options) => this.#register(acceptRegistration(options));
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#parts.signals.flush();
+    this.#dependencies.signals.flush();
     for (const each of this.#preparations.values())
-      each.nodeStopped(closed('the node has stopped'));
+      each.nodeStopped(closedError('the node has stopped'));
     this.#preparations.clear();
     this.#registrations.endAll();
   }
@@ -44,7 +54,8 @@ export class EachVm implements Preparations {
   isNeeded(): boolean {
     // A stopping node has lost its registrations, and must not take that for their consent.
     if (this.#isStopped && this.#isWatching) return true;
-    if (!this.#parts.gate.isOpen || this.#registrations.whatIsMissing() !== null) return true;
+    if (!this.#dependencies.gate.isOpen || this.#registrations.whatIsMissing() !== null)
+      return true;
     return [...this.#registrations].some(({ prepare }) => prepare);
   }
 
@@ -63,12 +74,12 @@ export class EachVm implements Preparations {
   }
 
   #preparationOf(request: PreparationRequest): Preparation {
-    const known = this.#preparations.get(request.vm);
-    if (known?.isOver === false) return known;
+    const knownPreparation = this.#preparations.get(request.vm);
+    if (knownPreparation?.isOver === false) return knownPreparation;
     this.#lastId += 1;
     const preparation = new Preparation(request, {
       self: this.#facts.self,
-      ...this.#parts,
+      ...this.#dependencies,
       registrations: this.#registrations,
       id: this.#lastId,
     });
@@ -77,18 +88,18 @@ export class EachVm implements Preparations {
   }
 
   #register(registration: Registration): () => void {
-    if (this.#isStopped) throw closed('eachVm was called after the node had stopped');
+    if (this.#isStopped) throw closedError('eachVm was called after the node had stopped');
     if (registration.signal?.aborted) return () => {};
     const end = this.#registrations.add(registration);
     this.#watch();
-    for (const stay of this.#stays.values()) stay.start(registration);
+    for (const residency of this.#residencies.values()) residency.start(registration);
     return end;
   }
 
   #unregistered(registration: Registration): void {
-    const reason = closed(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
+    const reason = closedError(this.#isStopped ? 'the node has stopped' : 'eachVm has ended');
     for (const preparation of this.#preparations.values()) preparation.unregistered(registration);
-    for (const stay of this.#stays.values()) stay.stop(registration, reason);
+    for (const residency of this.#residencies.values()) residency.stop(registration, reason);
   }
 
   #watch(): void {
@@ -106,28 +117,29 @@ export class EachVm implements Preparations {
     if (this.#isStopped) return;
     const { self, view, ownership } = this.#facts;
     const guest = presentGuest(vm, this.#facts);
-    const stay = this.#stays.get(vm);
+    const residency = this.#residencies.get(vm);
     const entry = ownership.get(vm);
     const isOwner = entry?.owner === self;
-    if (stay !== undefined && guest === null) {
-      const reason = left(vm, self);
-      this.#stays.delete(vm);
-      stay.end(reason);
+    if (residency !== undefined && guest === null) {
+      const reason = vmLeftError(vm, self);
+      this.#residencies.delete(vm);
+      residency.end(reason);
       this.#dropPreparation(vm, reason);
-    } else if (stay === undefined && guest !== null && !isFrozen(guest, this.#facts)) {
+    } else if (residency === undefined && guest !== null && !isFrozen(guest, this.#facts)) {
       // The status learns the epoch of a claim only at the next poll.
-      this.#beginStay(vm, Math.max(guest.epoch, isOwner ? entry.epoch : 0));
+      this.#beginResidency(vm, Math.max(guest.epoch, isOwner ? entry.epoch : 0));
     }
     const preparation = this.#preparations.get(vm);
     // The result of an attempt may be unknown. While the VM may still run here, its work is kept.
     const mayRun = preparation?.hasAttempts || isOwner || view.guests.has(vm);
-    if (preparation?.isOver || (preparation && !mayRun)) this.#dropPreparation(vm, notComing(vm));
+    if (preparation?.isOver || (preparation && !mayRun))
+      this.#dropPreparation(vm, arrivalCancelledError(vm));
   }
 
-  #beginStay(vm: string, epoch: number): void {
-    const stay = new Stay(vm, epoch, this.#parts);
-    this.#stays.set(vm, stay);
-    for (const registration of this.#registrations) stay.start(registration);
+  #beginResidency(vm: string, epoch: number): void {
+    const residency = new VmResidency(vm, epoch, this.#dependencies);
+    this.#residencies.set(vm, residency);
+    for (const registration of this.#registrations) residency.start(registration);
   }
 
   #dropPreparation(vm: string, reason: DwcpError): void {
@@ -145,12 +157,12 @@ function subjectOf(event: NodeEvent): string | null {
   return phase === 'failed' || phase === 'cancelled' ? guest : null;
 }
 
-function left(vm: string, host: string): DwcpError {
+function vmLeftError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `"${vm}" has left "${host}", or has ended`, {
     hint: 'node.owners() says where the VM is now.',
   });
 }
 
-function closed(what: string): DwcpError {
+function closedError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_CLOSED', what, { hint: "This host's VMs keep running." });
 }

@@ -3,7 +3,7 @@
  * attempts to run the VM here share it, such as a failover and the boot within it.
  */
 import type { PreparationRequest } from '../../../ports/preparations.ts';
-import { refusedByProgram } from '../../../protocols/vms/preparation.ts';
+import { embedderRefusalError } from '../../../protocols/vms/preparation.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { textOf } from '../actors/codec.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
@@ -12,7 +12,7 @@ import type { Registration } from './registration.ts';
 import type { Registrations } from './registrations.ts';
 import type { Signals } from './signals.ts';
 
-export interface PreparationParts {
+export interface PreparationDependencies {
   readonly self: string;
   readonly scheduler: Scheduler;
   readonly signals: Signals;
@@ -33,12 +33,12 @@ const GATE_WAIT_US = 15_000_000;
 export class Preparation {
   readonly #vm: string;
   readonly #from: string | null;
-  readonly #parts: PreparationParts;
+  readonly #dependencies: PreparationDependencies;
   readonly #controller: AbortController;
   readonly #attempts = new Set<Attempt>();
   /** The attempts that have no answer yet. */
   readonly #waiting = new Set<Attempt>();
-  readonly #called = new Set<Registration>();
+  readonly #calledRegistrations = new Set<Registration>();
   /** The timer of each handler that has not settled. */
   readonly #pending = new Map<Registration, string>();
   /** How long the waiting attempts have spent at the gate, in steps of one report. */
@@ -46,11 +46,11 @@ export class Preparation {
   #isOver = false;
   #wasAccepted = false;
 
-  constructor({ vm, from }: PreparationRequest, parts: PreparationParts) {
+  constructor({ vm, from }: PreparationRequest, dependencies: PreparationDependencies) {
     this.#vm = vm;
     this.#from = from;
-    this.#parts = parts;
-    this.#controller = parts.signals.create(vm);
+    this.#dependencies = dependencies;
+    this.#controller = dependencies.signals.create(vm);
   }
 
   get isOver(): boolean {
@@ -71,8 +71,8 @@ export class Preparation {
   leave(attempt: Attempt): void {
     this.#attempts.delete(attempt);
     if (!this.#waiting.delete(attempt)) return;
-    const error = notComing(this.#vm);
-    this.#parts.scheduler.defer(() => attempt.done(failed(error)));
+    const error = arrivalCancelledError(this.#vm);
+    this.#dependencies.scheduler.defer(() => attempt.done(failed(error)));
     if (!this.hasAttempts) this.abort(error);
   }
 
@@ -80,8 +80,8 @@ export class Preparation {
   abort(reason: DwcpError): void {
     if (this.#isOver) return;
     const waiting = this.#end();
-    this.#parts.signals.abortLater(this.#controller, reason);
-    this.#parts.scheduler.defer(() => {
+    this.#dependencies.signals.abortLater(this.#controller, reason);
+    this.#dependencies.scheduler.defer(() => {
       for (const { done } of waiting) done(failed(reason));
     });
   }
@@ -99,7 +99,7 @@ export class Preparation {
 
   #end(): readonly Attempt[] {
     this.#isOver = true;
-    for (const timer of this.#pending.values()) this.#parts.scheduler.cancelTimer(timer);
+    for (const timer of this.#pending.values()) this.#dependencies.scheduler.cancelTimer(timer);
     this.#pending.clear();
     return this.#takeWaiting();
   }
@@ -108,23 +108,24 @@ export class Preparation {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
     this.#atGateUs = 0;
-    this.#parts.scheduler.cancelTimer(`preparing ${this.#parts.id}`);
+    this.#dependencies.scheduler.cancelTimer(`preparing ${this.#dependencies.id}`);
     return waiting;
   }
 
   #advanceLater(): void {
-    const { gate, scheduler } = this.#parts;
+    const { gate, scheduler } = this.#dependencies;
     gate.whenOpen(() => scheduler.defer(() => this.#advance()));
   }
 
   /** Also calls the handlers that were registered while the others ran. */
   #advance(): void {
-    if (!this.#parts.gate.isOpen) return this.#advanceLater();
-    const missing = this.#parts.registrations.whatIsMissing();
+    if (!this.#dependencies.gate.isOpen) return this.#advanceLater();
+    const missing = this.#dependencies.registrations.whatIsMissing();
     if (missing !== null && this.#waiting.size > 0) return this.#refuse(missing);
-    for (const registration of this.#parts.registrations) {
+    for (const registration of this.#dependencies.registrations) {
       if (this.#waiting.size === 0) return;
-      if (registration.prepare && !this.#called.has(registration)) void this.#call(registration);
+      if (registration.prepare && !this.#calledRegistrations.has(registration))
+        void this.#call(registration);
     }
     if (this.#pending.size > 0 || this.#waiting.size === 0) return;
     this.#wasAccepted = true;
@@ -132,10 +133,10 @@ export class Preparation {
   }
 
   async #call(registration: Registration): Promise<void> {
-    const { scheduler, id } = this.#parts;
+    const { scheduler, id } = this.#dependencies;
     const { prepare, prepareTimeoutMs } = registration;
-    const timer = `prepare ${id} ${this.#called.size}`;
-    this.#called.add(registration);
+    const timer = `prepare ${id} ${this.#calledRegistrations.size}`;
+    this.#calledRegistrations.add(registration);
     this.#pending.set(registration, timer);
     scheduler.setTimer(timer, prepareTimeoutMs * 1000, () => {
       if (this.#pending.has(registration))
@@ -152,11 +153,11 @@ export class Preparation {
   }
 
   #refuse(why: string, cause?: unknown): void {
-    this.abort(refusedByProgram(this.#vm, this.#parts.self, why, cause));
+    this.abort(embedderRefusalError(this.#vm, this.#dependencies.self, why, cause));
   }
 
   #reportLater(): void {
-    const { scheduler, registrations, id } = this.#parts;
+    const { scheduler, registrations, id } = this.#dependencies;
     scheduler.setTimer(`preparing ${id}`, REPORT_EVERY_US, () => {
       if (this.#waiting.size === 0) return;
       if (this.#pending.size === 0) this.#atGateUs += REPORT_EVERY_US;
@@ -168,7 +169,7 @@ export class Preparation {
   }
 }
 
-export function notComing(vm: string): DwcpError {
+export function arrivalCancelledError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_CANCELLED', `"${vm}" does not come to this host after all`, {
     hint: 'Its migration or start was cancelled, or has failed.',
   });

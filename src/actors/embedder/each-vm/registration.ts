@@ -1,7 +1,7 @@
 /** One call of `node.eachVm`, whose options may come from plain JavaScript. */
 import type { EachVmOptions } from '../../../api.ts';
-import { accept, callable, record } from '../../../util/input/form.ts';
-import { whole, word } from '../../../util/input/number.ts';
+import { integerInRange, keyword } from '../../../util/input/number.ts';
+import { callable, record, validateInput } from '../../../util/input/validator.ts';
 import { acceptCallOptions } from '../call-options.ts';
 
 export interface Registration extends EachVmOptions {
@@ -11,20 +11,20 @@ export interface Registration extends EachVmOptions {
 /** Below the 25 s for which a host that takes no reports of progress waits for a start. */
 const PREPARE_TIMEOUT_MS = 20_000;
 /** Other hosts wait an hour for the handlers and the VM's process together. */
-const TIMEOUT = whole({ min: 1, max: 1_800_000 });
-const OPTION = word(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
+const TIMEOUT = integerInRange({ min: 1, max: 1_800_000 });
+const OPTION = keyword(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
 
 export function acceptRegistration(options: EachVmOptions): Registration {
   // A misspelled `prepare` would otherwise let every VM in.
-  for (const name of Object.keys(accept(record, 'the options of eachVm', options)))
-    accept(OPTION, 'an option of eachVm', name);
+  for (const name of Object.keys(validateInput(record, 'the options of eachVm', options)))
+    validateInput(OPTION, 'an option of eachVm', name);
   const { prepare, run, prepareTimeoutMs = PREPARE_TIMEOUT_MS, signal } = options;
-  if (prepare !== undefined) accept(callable, 'prepare', prepare);
-  if (run !== undefined) accept(callable, 'run', run);
+  if (prepare !== undefined) validateInput(callable, 'prepare', prepare);
+  if (run !== undefined) validateInput(callable, 'run', run);
   return {
     prepare: prepare?.bind(options),
     run: run?.bind(options),
-    prepareTimeoutMs: accept(TIMEOUT, 'prepareTimeoutMs', prepareTimeoutMs),
+    prepareTimeoutMs: validateInput(TIMEOUT, 'prepareTimeoutMs', prepareTimeoutMs),
     signal: acceptCallOptions({ signal }).signal,
   };
 }

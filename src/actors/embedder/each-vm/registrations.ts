@@ -4,14 +4,14 @@ import type { StartupGate } from '../startup-gate.ts';
 import type { IsSuperseded, Outage, Succession } from '../succession.ts';
 import type { Registration } from './registration.ts';
 
-export interface RegistrationsParts {
+export interface RegistrationsDependencies {
   readonly scheduler: Scheduler;
   readonly gate: StartupGate;
   readonly succession: Succession;
 }
 
 /** An actor whose crash has ended a `prepare`, and which is expected to register again. */
-interface Absence {
+interface AwaitedRestart {
   readonly outage: Readonly<Outage>;
   readonly isBack: IsSuperseded;
   /** Ends the hold on the gate. From then on VMs are refused, for as long as the outage lasts. */
@@ -22,14 +22,17 @@ interface Absence {
 const AWAIT_RESTART_US = 10_000_000;
 
 export class Registrations implements Iterable<Registration> {
-  readonly #parts: RegistrationsParts;
+  readonly #dependencies: RegistrationsDependencies;
   readonly #onEnded: (registration: Registration) => void;
   readonly #open = new Map<Registration, { end(): void; isSuperseded: IsSuperseded }>();
-  readonly #absences = new Set<Absence>();
+  readonly #awaitedRestarts = new Set<AwaitedRestart>();
   #lastId = 0;
 
-  constructor(parts: RegistrationsParts, onEnded: (registration: Registration) => void) {
-    this.#parts = parts;
+  constructor(
+    dependencies: RegistrationsDependencies,
+    onEnded: (registration: Registration) => void,
+  ) {
+    this.#dependencies = dependencies;
     this.#onEnded = onEnded;
   }
 
@@ -39,7 +42,7 @@ export class Registrations implements Iterable<Registration> {
 
   /** Names an actor whose `prepare` is missing because it has not started again, or is null. */
   whatIsMissing(): string | null {
-    for (const { outage } of this.#absences)
+    for (const { outage } of this.#awaitedRestarts)
       if (!outage.isOver) return `actor "${outage.actor}" has crashed: ${outage.cause}`;
     return null;
   }
@@ -47,7 +50,7 @@ export class Registrations implements Iterable<Registration> {
   /** Returns the function that ends the registration. */
   add(registration: Registration): () => void {
     const { signal, prepare } = registration;
-    const { succession } = this.#parts;
+    const { succession } = this.#dependencies;
     const [isSuperseded, outageOf] = [succession.markUnnamed(), succession.markCrash()];
     const end = (): void => {
       if (!this.#open.delete(registration)) return;
@@ -56,13 +59,14 @@ export class Registrations implements Iterable<Registration> {
       if (prepare && outage && !isSuperseded()) this.#awaitRestart(outage, isSuperseded);
       this.#onEnded(registration);
     };
-    for (const earlier of this.#open.values()) if (earlier.isSuperseded()) earlier.end();
+    for (const earlierRegistration of this.#open.values())
+      if (earlierRegistration.isSuperseded()) earlierRegistration.end();
     this.#open.set(registration, { end, isSuperseded });
     signal?.addEventListener('abort', end);
-    for (const absence of this.#absences) {
-      if (!prepare || !absence.isBack()) continue;
-      this.#absences.delete(absence);
-      absence.endWait();
+    for (const awaitedRestart of this.#awaitedRestarts) {
+      if (!prepare || !awaitedRestart.isBack()) continue;
+      this.#awaitedRestarts.delete(awaitedRestart);
+      awaitedRestart.endWait();
     }
     return end;
   }
@@ -72,7 +76,7 @@ export class Registrations implements Iterable<Registration> {
   }
 
   #awaitRestart(outage: Readonly<Outage>, isBack: IsSuperseded): void {
-    const { gate, scheduler } = this.#parts;
+    const { gate, scheduler } = this.#dependencies;
     const admitVms = gate.hold();
     this.#lastId += 1;
     const timer = `registration ${this.#lastId}`;
@@ -80,7 +84,7 @@ export class Registrations implements Iterable<Registration> {
       scheduler.cancelTimer(timer);
       admitVms();
     };
-    this.#absences.add({ outage, isBack, endWait });
+    this.#awaitedRestarts.add({ outage, isBack, endWait });
     scheduler.setTimer(timer, AWAIT_RESTART_US, endWait);
   }
 }

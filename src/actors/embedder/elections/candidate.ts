@@ -8,16 +8,16 @@ import {
   type CandidacyEvent,
 } from '../../../protocols/elections/candidacy.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { handlerFailed } from '../guarded.ts';
 import { guardedController } from '../guarded-signal.ts';
-import type { EmbedderParts } from '../parts.ts';
 import type { LeaseProposer } from './proposer.ts';
-import { isCausedByEnd, termEnded, termOf } from './term.ts';
+import { isCausedByTermEnd, termEndedError, termOf } from './term.ts';
 
-export interface CandidateParts
-  extends Pick<ProtocolParts, 'self' | 'applied' | 'clock'>,
-    Pick<EmbedderParts, 'onException'> {
+export interface CandidateDependencies
+  extends Pick<ProtocolDependencies, 'self' | 'applied' | 'clock'>,
+    Pick<EmbedderDependencies, 'onException'> {
   readonly proposer: LeaseProposer;
 }
 
@@ -30,7 +30,7 @@ export interface CandidateOptions {
 
 /** Not an actor, because a mailbox would delay the abort until after the embedder's own timers. */
 export class Candidate {
-  readonly #parts: CandidateParts;
+  readonly #dependencies: CandidateDependencies;
   readonly #options: CandidateOptions;
   readonly #core: Candidacy;
   /** An abort listener may cause another step, whose effects must come after these. */
@@ -44,10 +44,14 @@ export class Candidate {
   #stopReason: DwcpError | null = null;
   #onReleased = (): void => {};
 
-  constructor(parts: CandidateParts, options: CandidateOptions) {
-    this.#parts = parts;
+  constructor(dependencies: CandidateDependencies, options: CandidateOptions) {
+    this.#dependencies = dependencies;
     this.#options = options;
-    this.#core = new Candidacy({ host: parts.self, name: options.name, ttlMs: options.ttlMs });
+    this.#core = new Candidacy({
+      host: dependencies.self,
+      name: options.name,
+      ttlMs: options.ttlMs,
+    });
   }
 
   get isWithdrawn(): boolean {
@@ -70,7 +74,7 @@ export class Candidate {
   }
 
   logChanged(): void {
-    const lease = this.#parts.applied.machine.leases.get(this.#options.name);
+    const lease = this.#dependencies.applied.machine.leases.get(this.#options.name);
     if (lease !== this.#lease) this.#step({ type: 'look' });
   }
 
@@ -89,7 +93,7 @@ export class Candidate {
   }
 
   #step(event: CandidacyEvent): void {
-    const { applied, clock } = this.#parts;
+    const { applied, clock } = this.#dependencies;
     this.#lease = applied.machine.leases.get(this.#options.name);
     this.#effects.push(...this.#core.step({ ...event, nowUs: clock.nowUs(), lease: this.#lease }));
     this.#setTimer(this.#core.wakeUs);
@@ -100,12 +104,13 @@ export class Candidate {
   #setTimer(atUs: number | null): void {
     if (atUs === this.#wake?.atUs) return;
     this.#wake?.timer.cancel();
-    const look = (): void => this.#step({ type: 'look' });
-    this.#wake = atUs === null ? null : { atUs, timer: this.#parts.clock.setTimer(atUs, look) };
+    const checkLease = (): void => this.#step({ type: 'look' });
+    this.#wake =
+      atUs === null ? null : { atUs, timer: this.#dependencies.clock.setTimer(atUs, checkLease) };
   }
 
-  #lookIfDue(): void {
-    if (this.#wake !== null && this.#parts.clock.nowUs() >= this.#wake.atUs) {
+  #checkLeaseIfDue(): void {
+    if (this.#wake !== null && this.#dependencies.clock.nowUs() >= this.#wake.atUs) {
       this.#step({ type: 'look' });
     }
   }
@@ -114,7 +119,7 @@ export class Candidate {
     switch (effect.type) {
       case 'propose': {
         const { change } = effect;
-        return this.#parts.proposer.submit({
+        return this.#dependencies.proposer.submit({
           change,
           done: (isApplied, sentUs) => this.#step({ type: 'answered', change, isApplied, sentUs }),
         });
@@ -122,7 +127,7 @@ export class Candidate {
       case 'begin':
         return this.#begin(effect.token);
       case 'abort': {
-        const reason = this.#stopReason ?? termEnded(this.#options.name, effect.why);
+        const reason = this.#stopReason ?? termEndedError(this.#options.name, effect.why);
         this.#term?.watch?.cancel();
         return this.#term?.controller.abort(reason);
       }
@@ -132,16 +137,20 @@ export class Candidate {
   }
 
   #begin(token: number): void {
-    const { applied, clock } = this.#parts;
+    const { applied, clock } = this.#dependencies;
     const controller = guardedController((thrown) =>
-      this.#parts.onException(
+      this.#dependencies.onException(
         handlerFailed(`an abort listener of the term of "${this.#options.name}"`, thrown),
       ),
     );
-    const look = (): void => this.#lookIfDue();
-    this.#term = { controller, watch: clock.onResume?.(look) };
+    const checkLease = (): void => this.#checkLeaseIfDue();
+    this.#term = { controller, watch: clock.onResume?.(checkLease) };
     const cluster = applied.machine.upgrade.identity ?? '';
-    const term = termOf({ name: this.#options.name, token, cluster }, controller.signal, look);
+    const term = termOf(
+      { name: this.#options.name, token, cluster },
+      controller.signal,
+      checkLease,
+    );
     void Promise.resolve().then(() => this.#run(term));
   }
 
@@ -155,8 +164,9 @@ export class Candidate {
       if (!signal.aborted) await callback(term);
     } catch (thrown) {
       this.logChanged();
-      hasFailed = !isCausedByEnd(thrown, signal);
-      if (hasFailed) this.#parts.onException(handlerFailed(`the holder of "${name}"`, thrown));
+      hasFailed = !isCausedByTermEnd(thrown, signal);
+      if (hasFailed)
+        this.#dependencies.onException(handlerFailed(`the holder of "${name}"`, thrown));
     }
     this.#step({ type: 'returned', hasFailed });
   }

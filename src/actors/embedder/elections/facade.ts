@@ -4,54 +4,65 @@ import type { Timer } from '../../../ports/clock.ts';
 import { LEASE_LIMITS } from '../../../ports/ownership/collections.ts';
 import { CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { accept, callable, type Form, record } from '../../../util/input/form.ts';
-import { whole } from '../../../util/input/number.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import { integerInRange } from '../../../util/input/number.ts';
+import { callable, record, type Validator, validateInput } from '../../../util/input/validator.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
 import { acceptCallOptions } from '../call-options.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { collectionName } from '../documents/arguments.ts';
-import type { EmbedderParts } from '../parts.ts';
 import type { IsSuperseded, Succession } from '../succession.ts';
-import { Candidate, type CandidateParts } from './candidate.ts';
-import { noLeasesUnderPbft } from './obstacles.ts';
+import { Candidate, type CandidateDependencies } from './candidate.ts';
+import { noLeasesUnderPbftError } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
 import { runningTerms } from './term.ts';
 
 /** A term then ends before a call on documents times out because its host is cut off. */
 const DEFAULT_TTL_MS = 10_000;
-const TTL = whole({ min: 100, max: LEASE_LIMITS.ttlMs });
+const TTL = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
 const STOP_US = CLEAN_UP_US + 500_000;
 
-const option: Form<unknown> = {
+const option: Validator<unknown> = {
   allowed: 'ttlMs or signal',
   read: (key) => (key === 'ttlMs' || key === 'signal' ? key : null),
 };
 
 export class Elections {
-  readonly #parts: CandidateParts;
+  readonly #dependencies: CandidateDependencies;
   /** By name: the active candidate, and at most one that waits for it to end. */
   readonly #candidates = new Map<string, readonly Candidate[]>();
   /** Each resolves the promise of a call. */
   readonly #open = new Set<() => void>();
   readonly #succession: Succession;
   readonly #isSuperseded = new WeakMap<Candidate, IsSuperseded>();
-  #isLookDue = false;
+  #isCheckDue = false;
   #isStopped = false;
 
-  constructor(parts: ProtocolParts, { onException }: EmbedderParts, succession: Succession) {
+  constructor(
+    dependencies: ProtocolDependencies,
+    { onException }: EmbedderDependencies,
+    succession: Succession,
+  ) {
     this.#succession = succession;
-    const { self, applied, clock } = parts;
-    this.#parts = { self, applied, clock, onException, proposer: new LeaseProposer(parts) };
+    const { self, applied, clock } = dependencies;
+    this.#dependencies = {
+      self,
+      applied,
+      clock,
+      onException,
+      proposer: new LeaseProposer(dependencies),
+    };
     applied.entryListeners.push(() => this.#logChanged());
-    runningTerms.set(applied, (name) => this.#named(name)[0]?.isInTerm === true);
+    runningTerms.set(applied, (name) => this.#candidatesFor(name)[0]?.isInTerm === true);
   }
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
-    accept(collectionName, 'the name of an election', name);
+    validateInput(collectionName, 'the name of an election', name);
     const { ttlMs, signal } = acceptOptions(options);
-    accept(callable, `the callback of the election "${name}"`, callback);
+    validateInput(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
-    for (const each of this.#named(name)) if (this.#isSuperseded.get(each)?.()) each.withdraw();
-    this.#checkRoom(name);
+    for (const each of this.#candidatesFor(name))
+      if (this.#isSuperseded.get(each)?.()) each.withdraw();
+    this.#checkCanJoinElection(name);
     return new Promise((resolve) => {
       const withdraw = (): void => candidate.withdraw();
       const finish = (): void => {
@@ -60,15 +71,15 @@ export class Elections {
         resolve();
       };
       const onEnd = (): void => {
-        const others = this.#named(name).filter((each) => each !== candidate);
-        this.#keep(name, others);
+        const others = this.#candidatesFor(name).filter((each) => each !== candidate);
+        this.#setCandidates(name, others);
         finish();
       };
-      const candidate = new Candidate(this.#parts, { name, ttlMs, callback, onEnd });
+      const candidate = new Candidate(this.#dependencies, { name, ttlMs, callback, onEnd });
       this.#isSuperseded.set(candidate, this.#succession.markNamed());
       this.#open.add(finish);
       signal?.addEventListener('abort', withdraw, { once: true });
-      this.#keep(name, [...this.#named(name), candidate]);
+      this.#setCandidates(name, [...this.#candidatesFor(name), candidate]);
     });
   }
 
@@ -76,7 +87,7 @@ export class Elections {
     const stuck = [...this.#candidates].filter(([, [active]]) => active?.awaitsCallback);
     const why = 'the callback of its last term has not returned, although its signal is aborted';
     return [
-      ...this.#parts.proposer.warnings,
+      ...this.#dependencies.proposer.warnings,
       ...stuck.map(([name]) => `this host is no candidate for "${name}": ${why}`),
     ];
   }
@@ -84,7 +95,7 @@ export class Elections {
   /** Aborts every term at once, and then waits briefly for the log to take the releases. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    const { self, clock, proposer } = this.#parts;
+    const { self, clock, proposer } = this.#dependencies;
     if (this.#open.size > 0 || proposer.isBusy) {
       const reason = new DwcpError('ERR_DWCP_CLOSED', `node "${self}" was stopped`, {
         hint: 'Use the node that the next startNode returns.',
@@ -101,9 +112,10 @@ export class Elections {
     for (const finish of this.#open) finish();
   }
 
-  #checkRoom(name: string): void {
-    if (this.#parts.applied.machine.charter.era.engine === 'pbft') throw noLeasesUnderPbft();
-    if (this.#named(name).some((each) => !each.isWithdrawn)) {
+  #checkCanJoinElection(name: string): void {
+    if (this.#dependencies.applied.machine.eraVoting.era.engine === 'pbft')
+      throw noLeasesUnderPbftError();
+    if (this.#candidatesFor(name).some((each) => !each.isWithdrawn)) {
       throw new DwcpError('ERR_DWCP_USAGE', `this node is already a candidate for "${name}"`, {
         hint: 'Call elect once for each name, or abort the signal of the earlier call first.',
       });
@@ -116,30 +128,33 @@ export class Elections {
     });
   }
 
-  #named(name: string): readonly Candidate[] {
+  #candidatesFor(name: string): readonly Candidate[] {
     return this.#candidates.get(name) ?? [];
   }
 
-  #keep(name: string, candidates: readonly Candidate[]): void {
+  #setCandidates(name: string, candidates: readonly Candidate[]): void {
     if (candidates.length === 0) this.#candidates.delete(name);
     else this.#candidates.set(name, candidates);
     if (!this.#isStopped) candidates[0]?.start();
   }
 
   #logChanged(): void {
-    if (this.#candidates.size === 0 || this.#isLookDue) return;
-    this.#isLookDue = true;
+    if (this.#candidates.size === 0 || this.#isCheckDue) return;
+    this.#isCheckDue = true;
     // The embedder's code must not run inside the state machine.
     void Promise.resolve().then(() => {
-      this.#isLookDue = false;
+      this.#isCheckDue = false;
       for (const [active] of this.#candidates.values()) active?.logChanged();
     });
   }
 }
 
 function acceptOptions(options: unknown = {}): { ttlMs: number; signal: AbortSignal | undefined } {
-  const given = accept(record, 'the options of elect', options);
-  for (const key of Object.keys(given)) accept(option, 'an option of elect', key);
-  const { ttlMs = DEFAULT_TTL_MS, signal } = given;
-  return { ttlMs: accept(TTL, 'ttlMs', ttlMs), signal: acceptCallOptions({ signal }).signal };
+  const acceptedOptions = validateInput(record, 'the options of elect', options);
+  for (const key of Object.keys(acceptedOptions)) validateInput(option, 'an option of elect', key);
+  const { ttlMs = DEFAULT_TTL_MS, signal } = acceptedOptions;
+  return {
+    ttlMs: validateInput(TTL, 'ttlMs', ttlMs),
+    signal: acceptCallOptions({ signal }).signal,
+  };
 }

@@ -1,7 +1,7 @@
 /** What keeps a host from proposing a change of a lease. */
 import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collections.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { ProtocolParts } from '../../protocols.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
 
 const FIRST_START_US = 10_000_000;
 
@@ -9,34 +9,35 @@ const FIRST_START_US = 10_000_000;
  * An error needs an operator, whereas `passing` ends by itself or with the return of a quorum. The
  * host has wanted a lease since `sinceUs`.
  */
-export function obstacleTo(
+export function leaseChangeObstacle(
   change: LeaseChange,
   sinceUs: number,
-  { ownership, applied, clock }: ProtocolParts,
+  { ownership, applied, clock }: ProtocolDependencies,
 ): DwcpError | 'passing' | null {
   const { machine } = applied;
   if (ownership.hasCaughtUp?.() === false) return 'passing';
-  if (machine.charter.era.engine === 'pbft') return noLeasesUnderPbft();
+  if (machine.eraVoting.era.engine === 'pbft') return noLeasesUnderPbftError();
   const { leader, voters } = ownership.group();
   if (!machine.upgrade.hasLeases) {
-    const lacking = machine.upgrade.lackingLeases();
-    if (lacking.length > 0) {
+    const hostsWithoutLeases = machine.upgrade.hostsWithoutLeaseSupport();
+    if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
-      const isStarting = lacking.every((host) => machine.bootOf(host) === null);
+      const isStarting = hostsWithoutLeases.every((host) => machine.bootOf(host) === null);
       return isStarting && clock.nowUs() < sinceUs + FIRST_START_US
         ? 'passing'
-        : notUpgraded(lacking);
+        : upgradeRequiredError(hostsWithoutLeases);
     }
     // A removed voter may run an older release, and must keep its links while its vote is needed.
     const isReconfiguring = applied.status?.isReconfiguring === true;
     if (isReconfiguring || !voters.every((voter) => machine.hosts.has(voter))) return 'passing';
     if (!machine.upgrade.isLatest) return 'passing';
   }
-  if (change.type === 'acquire' && !machine.leases.hasRoomFor(change.name)) return tooManyLeases();
+  if (change.type === 'acquire' && !machine.leases.hasCapacityFor(change.name))
+    return tooManyLeasesError();
   return leader === null ? 'passing' : null;
 }
 
-export function noLeasesUnderPbft(): DwcpError {
+export function noLeasesUnderPbftError(): DwcpError {
   const why = 'no single host is trusted to say that a lease has expired';
   const what = `elections are not available under consensus "pbft": ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -44,7 +45,7 @@ export function noLeasesUnderPbft(): DwcpError {
   });
 }
 
-function notUpgraded(hosts: readonly string[]): DwcpError {
+function upgradeRequiredError(hosts: readonly string[]): DwcpError {
   const what = `elections wait until this release of dwcp has run on ${hosts.join(', ')}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
@@ -52,7 +53,7 @@ function notUpgraded(hosts: readonly string[]): DwcpError {
   });
 }
 
-function tooManyLeases(): DwcpError {
+function tooManyLeasesError(): DwcpError {
   const what = `new elections wait, because the cluster has its limit of ${LEASE_LIMITS.leases} leases`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'End some candidacies through their signal, or remove a dead holder with: dwcp group remove',

@@ -5,8 +5,8 @@
 import type { Timer } from '../../../ports/clock.ts';
 import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collections.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import type { ProtocolParts } from '../../protocols.ts';
-import { obstacleTo } from './obstacles.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import { leaseChangeObstacle } from './obstacles.ts';
 
 export interface Proposal {
   readonly change: LeaseChange;
@@ -17,10 +17,10 @@ export interface Proposal {
 const RETRY_US = 50_000;
 
 export class LeaseProposer {
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #waiting = new Map<string, Proposal>();
   /** The messages of the obstacles that were reported and still exist. */
-  #reported: readonly string[] = [];
+  #reportedObstacles: readonly string[] = [];
   #sinceUs = 0;
   #sequence = 0;
   #isProposing = false;
@@ -28,12 +28,12 @@ export class LeaseProposer {
   #timer: Timer | null = null;
   #onIdle = (): void => {};
 
-  constructor(parts: ProtocolParts) {
-    this.#parts = parts;
+  constructor(dependencies: ProtocolDependencies) {
+    this.#dependencies = dependencies;
   }
 
   get warnings(): readonly string[] {
-    return this.#reported;
+    return this.#reportedObstacles;
   }
 
   get isBusy(): boolean {
@@ -42,40 +42,40 @@ export class LeaseProposer {
 
   submit(proposal: Proposal): void {
     const { type, name } = proposal.change;
-    this.#sinceUs ||= this.#parts.clock.nowUs();
+    this.#sinceUs ||= this.#dependencies.clock.nowUs();
     this.#waiting.delete(name);
     // Releases outlive their candidacies, so they could pile up. Without one, the lease expires.
     if (type === 'release' && this.#waiting.size >= LEASE_LIMITS.candidacies) return;
     this.#waiting.set(name, proposal);
-    this.#lookAfter(0);
+    this.#scheduleProposals(0);
   }
 
   /** Resolves once everything is answered that can be proposed now. */
   drain(): Promise<void> {
     return new Promise((resolve) => {
       this.#onIdle = resolve;
-      this.#lookAfter(0);
+      this.#scheduleProposals(0);
     });
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#reported = [];
+    this.#reportedObstacles = [];
     this.#timer?.cancel();
   }
 
-  #lookAfter(delayUs: number): void {
+  #scheduleProposals(delayUs: number): void {
     if (this.#isProposing || this.#isClosed) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#dependencies;
     this.#timer?.cancel();
-    this.#timer = clock.setTimer(clock.nowUs() + delayUs, () => this.#look());
+    this.#timer = clock.setTimer(clock.nowUs() + delayUs, () => this.#proposeDue());
   }
 
-  #look(): void {
+  #proposeDue(): void {
     const due: Proposal[] = [];
     const obstacles: DwcpError[] = [];
     for (const proposal of this.#waiting.values()) {
-      const obstacle = obstacleTo(proposal.change, this.#sinceUs, this.#parts);
+      const obstacle = leaseChangeObstacle(proposal.change, this.#sinceUs, this.#dependencies);
       if (obstacle === null) due.push(proposal);
       else if (obstacle === 'passing') continue;
       else if (proposal.change.type === 'release') this.#waiting.delete(proposal.change.name);
@@ -83,12 +83,12 @@ export class LeaseProposer {
     }
     if (due.length > 0) this.#propose(due);
     else this.#onIdle();
-    if (this.#waiting.size > 0) this.#lookAfter(RETRY_US);
+    if (this.#waiting.size > 0) this.#scheduleProposals(RETRY_US);
     this.#report(obstacles);
   }
 
   #propose(due: readonly Proposal[]): void {
-    const { self: host, group, ownership, applied, clock } = this.#parts;
+    const { self: host, group, ownership, applied, clock } = this.#dependencies;
     const changes = due.map(({ change }) => change);
     for (const { name } of changes) this.#waiting.delete(name);
     this.#isProposing = true;
@@ -97,7 +97,7 @@ export class LeaseProposer {
     const sentUs = clock.nowUs();
     const answered = (isOk: boolean): void => {
       this.#isProposing = false;
-      this.#lookAfter(0);
+      this.#scheduleProposals(0);
       for (const { change, done } of due) {
         const lease = applied.machine.leases.get(change.name);
         done(isOk && lease?.host === host && lease.sequence === sequence, sentUs);
@@ -113,12 +113,12 @@ export class LeaseProposer {
 
   #report(obstacles: readonly DwcpError[]): void {
     const byText = new Map(obstacles.map((error) => [`${error.message}. ${error.hint}`, error]));
-    const known = this.#reported;
-    this.#reported = [...byText.keys()];
+    const lastReported = this.#reportedObstacles;
+    this.#reportedObstacles = [...byText.keys()];
     for (const [text, error] of byText) {
-      if (known.includes(text)) continue;
-      this.#parts.log({ code: error.code }, text);
-      this.#parts.view.events$.next({ type: 'fault', error });
+      if (lastReported.includes(text)) continue;
+      this.#dependencies.log({ code: error.code }, text);
+      this.#dependencies.view.events$.next({ type: 'fault', error });
     }
   }
 }

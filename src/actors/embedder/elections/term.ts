@@ -3,7 +3,7 @@ import type { Lease, Term } from '../../../api.ts';
 import type { TermEnd } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError, type ErrorCode, isAbortError } from '../../../util/errors.ts';
 
-const WHY: Readonly<Record<TermEnd, string>> = {
+const TERM_END_REASONS: Readonly<Record<TermEnd, string>> = {
   expired: 'this host could not renew it in time',
   deposed: 'the cluster has ended its term',
   failed: 'the callback threw',
@@ -11,7 +11,7 @@ const WHY: Readonly<Record<TermEnd, string>> = {
 };
 
 /** With these a call fails when its host loses the lease, is cut off or stops. */
-const CAUSED_BY_END: readonly ErrorCode[] = [
+const TERM_END_ERROR_CODES: readonly ErrorCode[] = [
   ...(['ERR_DWCP_LEASE_LOST', 'ERR_DWCP_CLOSED', 'ERR_DWCP_CANCELLED'] as const),
   ...(['ERR_DWCP_TIMEOUT', 'ERR_DWCP_NO_QUORUM', 'ERR_DWCP_PEER_UNREACHABLE'] as const),
 ];
@@ -25,10 +25,10 @@ const signals = new WeakMap<Lease, AbortSignal>();
  * After a pause of the process, the holder's code may run before any timer. So whoever asks the
  * signal whether it is aborted first makes `look` read the clock.
  */
-export function termOf(lease: Lease, signal: AbortSignal, look: () => void): Term {
+export function termOf(lease: Lease, signal: AbortSignal, checkLease: () => void): Term {
   const fresh = (key: keyof AbortSignal): PropertyDescriptor => ({
     get: () => {
-      if (!Reflect.get(AbortSignal.prototype, 'aborted', signal)) look();
+      if (!Reflect.get(AbortSignal.prototype, 'aborted', signal)) checkLease();
       return Reflect.get(AbortSignal.prototype, key, signal);
     },
   });
@@ -46,14 +46,18 @@ export function isKnownToBeOver(lease: Lease): boolean {
   return signals.get(lease)?.aborted === true;
 }
 
-export function termEnded(name: string, why: TermEnd): DwcpError {
-  return new DwcpError('ERR_DWCP_LEASE_LOST', `the lease "${name}" is lost: ${WHY[why]}`, {
-    hint: 'Stop the work of this term. The callback runs again if this host wins another.',
-  });
+export function termEndedError(name: string, why: TermEnd): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_LEASE_LOST',
+    `the lease "${name}" is lost: ${TERM_END_REASONS[why]}`,
+    {
+      hint: 'Stop the work of this term. The callback runs again if this host wins another.',
+    },
+  );
 }
 
-export function isCausedByEnd(thrown: unknown, signal: AbortSignal): boolean {
+export function isCausedByTermEnd(thrown: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;
-  if (thrown instanceof DwcpError) return CAUSED_BY_END.includes(thrown.code);
+  if (thrown instanceof DwcpError) return TERM_END_ERROR_CODES.includes(thrown.code);
   return isAbortError(thrown);
 }

@@ -2,7 +2,7 @@
 import type { IsSuperseded } from '../succession.ts';
 import type { StreamHandler, StreamReader } from './reader.ts';
 
-export interface AcceptorParts {
+export interface AcceptorDependencies {
   readonly handler: StreamHandler;
   readonly signal: AbortSignal | undefined;
   readonly isSuperseded: IsSuperseded;
@@ -17,7 +17,7 @@ export class Acceptor {
   readonly #readers = new Set<StreamReader>();
   #isAccepting = true;
 
-  constructor({ handler, signal, isSuperseded, unregister }: AcceptorParts) {
+  constructor({ handler, signal, isSuperseded, unregister }: AcceptorDependencies) {
     this.isSuperseded = isSuperseded;
     this.handler = handler;
     this.#signal = signal;

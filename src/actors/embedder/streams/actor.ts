@@ -6,7 +6,7 @@ import type { BulkLink, PipeOptions } from '../../../ports/transport.ts';
 import { StreamsCore, type StreamsOptions } from '../../../protocols/streams/streams.ts';
 import {
   keyOf,
-  type Opening,
+  type OpenRequest,
   type StreamEnd,
   type StreamsEffect,
   type StreamsInput,
@@ -15,17 +15,17 @@ import { assert } from '../../../util/assert.ts';
 import { nextBeatUs } from '../../../util/beat.ts';
 import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
-import type { ProtocolParts } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
-import { EMBEDDER_FEATURE, olderRelease } from '../feature.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { PeerEvent } from '../../router.ts';
+import { EMBEDDER_FEATURE, olderReleaseError } from '../feature.ts';
 import type { Acceptor } from './acceptor.ts';
-import type { EndParts } from './ends.ts';
+import type { EndDependencies } from './ends.ts';
 import { StreamReader } from './reader.ts';
 import { decodeStreamMessage, encodeStreamMessage } from './wire.ts';
 import type { StreamWriter } from './writer.ts';
 
-export type StreamsNews =
-  | PeerNews
+export type StreamsActorMessage =
+  | PeerEvent
   | { readonly type: 'input'; readonly input: StreamsInput }
   | {
       readonly type: 'open';
@@ -36,14 +36,14 @@ export type StreamsNews =
   | { readonly type: 'stop'; readonly done: () => void }
   | { readonly type: 'stopDue'; readonly done: () => void };
 
-export interface StreamsActorParts extends Pick<ProtocolParts, 'send' | 'group'> {
+export interface StreamsActorDependencies extends Pick<ProtocolDependencies, 'send' | 'group'> {
   readonly options: Omit<StreamsOptions, 'hasHandler'>;
   readonly acceptors: ReadonlyMap<string, Acceptor>;
-  readonly partsOf: (end: StreamEnd, name: string) => EndParts;
-  readonly report: EndParts['report'];
+  readonly endDependencies: (end: StreamEnd, name: string) => EndDependencies;
+  readonly report: EndDependencies['report'];
 }
 
-type Context = ActorContext<StreamsNews>;
+type Context = ActorContext<StreamsActorMessage>;
 
 const BEAT_US = 1_000_000;
 const STOP_WAIT_US = 500_000;
@@ -53,49 +53,51 @@ const WINDOW_BYTES = 8 * 2 ** 20;
 const EPOCH = 2 ** 32 - 1;
 
 export class StreamsActor {
-  readonly #parts: StreamsActorParts;
+  readonly #dependencies: StreamsActorDependencies;
   readonly #core: StreamsCore;
-  readonly #links = new Map<string, PeerNews & { type: 'linkUp' }>();
+  readonly #links = new Map<string, PeerEvent & { type: 'linkUp' }>();
   readonly #writers = new Map<string, StreamWriter>();
   readonly #readers = new Map<string, StreamReader>();
 
-  constructor(parts: StreamsActorParts) {
-    this.#parts = parts;
-    const hasHandler = (name: string): boolean => parts.acceptors.has(name);
-    this.#core = new StreamsCore({ ...parts.options, hasHandler });
+  constructor(dependencies: StreamsActorDependencies) {
+    this.#dependencies = dependencies;
+    const hasHandler = (name: string): boolean => dependencies.acceptors.has(name);
+    this.#core = new StreamsCore({ ...dependencies.options, hasHandler });
   }
 
   get hasStreams(): boolean {
     return this.#writers.size + this.#readers.size > 0;
   }
 
-  receive(news: StreamsNews, context: Context): void {
-    switch (news.type) {
+  receive(event: StreamsActorMessage, context: Context): void {
+    switch (event.type) {
       case 'linkUp': {
-        const { peer, features } = news;
-        this.#links.set(peer, news);
-        const refusal = features.includes(EMBEDDER_FEATURE) ? null : olderRelease(peer, 'streams');
+        const { peer, features } = event;
+        this.#links.set(peer, event);
+        const refusal = features.includes(EMBEDDER_FEATURE)
+          ? null
+          : olderReleaseError(peer, 'streams');
         return void this.#step({ type: 'linkUp', peer, refusal }, context);
       }
       case 'linkDown':
-        this.#links.delete(news.peer);
-        return void this.#step(news, context);
+        this.#links.delete(event.peer);
+        return void this.#step(event, context);
       case 'envelope': {
-        const message = decodeStreamMessage(news.envelope.body ?? new Uint8Array());
-        if (message !== null) this.#step({ type: 'heard', peer: news.peer, message }, context);
+        const message = decodeStreamMessage(event.envelope.body ?? new Uint8Array());
+        if (message !== null) this.#step({ type: 'heard', peer: event.peer, message }, context);
         return;
       }
       case 'open':
-        this.#writers.set(keyOf(news.input.end), news.writer);
-        return void this.#step(news.input, context);
+        this.#writers.set(keyOf(event.input.end), event.writer);
+        return void this.#step(event.input, context);
       case 'input':
-        if (news.input.type === 'beat')
+        if (event.input.type === 'beat')
           for (const each of this.#readers.values()) each.checkAbandoned();
-        return void this.#step(news.input, context);
+        return void this.#step(event.input, context);
       case 'stop':
-        return this.#stop(news.done, context);
+        return this.#stop(event.done, context);
       case 'stopDue':
-        return news.done();
+        return event.done();
     }
   }
 
@@ -113,8 +115,8 @@ export class StreamsActor {
     if (peers.size === 0) return done();
     context.setTimer('stop', context.nowUs() + STOP_WAIT_US, { type: 'stopDue', done });
     for (const peer of peers) {
-      const onHeard = (): void => void (peers.delete(peer) && peers.size === 0 && done());
-      this.#links.get(peer)?.link.tell({ type: 'probe', onHeard });
+      const onPeerResponse = (): void => void (peers.delete(peer) && peers.size === 0 && done());
+      this.#links.get(peer)?.link.tell({ type: 'probe', onPeerResponse });
     }
   }
 
@@ -127,9 +129,9 @@ export class StreamsActor {
   #perform(effect: StreamsEffect, context: Context): void {
     switch (effect.type) {
       case 'send':
-        return this.#parts.send(effect.peer, encodeStreamMessage(effect.message));
+        return this.#dependencies.send(effect.peer, encodeStreamMessage(effect.message));
       case 'needLink':
-        return this.#parts.group.needLink(effect.peer);
+        return this.#dependencies.group.needLink(effect.peer);
       case 'scheduleBeat': {
         const atUs = nextBeatUs(context.nowUs(), BEAT_US);
         return context.setTimer('beat', atUs, { type: 'input', input: { type: 'beat' } });
@@ -147,11 +149,12 @@ export class StreamsActor {
     }
   }
 
-  #read(end: StreamEnd, { name, header }: Opening): void {
-    const acceptor = this.#parts.acceptors.get(name);
+  #read(end: StreamEnd, { name, header }: OpenRequest): void {
+    const acceptor = this.#dependencies.acceptors.get(name);
     assert(acceptor !== undefined, 'the core accepts only streams that have a handler');
-    const reader: StreamReader = new StreamReader(this.#parts.partsOf(end, name), () =>
-      acceptor.closed(reader),
+    const reader: StreamReader = new StreamReader(
+      this.#dependencies.endDependencies(end, name),
+      () => acceptor.closed(reader),
     );
     acceptor.opened(reader);
     this.#readers.set(keyOf(end), reader);
@@ -164,7 +167,8 @@ export class StreamsActor {
   #openPipe(end: StreamEnd, open: (link: BulkLink, options: PipeOptions) => void): void {
     const link = this.#links.get(end.peer)?.bulk;
     assert(link !== undefined, 'the core opens pipes only on links that are up');
-    const onFailure = (error: DwcpError): void => this.#parts.report({ type: 'broke', end, error });
+    const onFailure = (error: DwcpError): void =>
+      this.#dependencies.report({ type: 'broke', end, error });
     const options = { transferId: end.id, epoch: EPOCH, windowBytes: WINDOW_BYTES, onFailure };
     const opened = outcomeOf(() => open(link, options));
     if (!opened.ok) onFailure(opened.error);

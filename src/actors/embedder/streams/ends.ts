@@ -1,14 +1,14 @@
 /** What the writer's and the reader's Node streams have in common. */
 import { EventEmitter } from 'node:events';
 import type { Writable } from 'node:stream';
-import type { StreamTitle } from '../../../protocols/streams/failures.ts';
+import type { StreamLabel } from '../../../protocols/streams/failures.ts';
 import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { runGuarded } from '../guarded.ts';
 
-export interface EndParts {
+export interface EndDependencies {
   readonly end: StreamEnd;
-  readonly title: StreamTitle;
+  readonly title: StreamLabel;
   /** Passes an input to the core. It is never refused. */
   readonly report: (input: StreamsInput) => void;
   readonly isStopped: () => boolean;
@@ -16,7 +16,7 @@ export interface EndParts {
 }
 
 /** The options that a stream needs for `containErrors`. */
-export const CONTAINED = { captureRejections: true } as const;
+export const CAPTURE_REJECTIONS = { captureRejections: true } as const;
 
 /**
  * Keeps a stream from ending the process, through an 'error' event that nobody listens to or

@@ -4,19 +4,19 @@ import { NODE_DEFAULTS, type StartNodeOptions, type Streams } from '../../../api
 import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import { accept, callable, shown } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
-import { whenGivenUp } from '../../../util/open-calls.ts';
+import { callable, formatValue, validateInput } from '../../../util/input/validator.ts';
+import { onAbortOrTimeout } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
-import type { Protocol, ProtocolParts } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
+import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
+import type { PeerEvent } from '../../router.ts';
 import { acceptCallOptions } from '../call-options.ts';
+import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
-import type { EmbedderParts } from '../parts.ts';
 import type { Succession } from '../succession.ts';
 import { Acceptor } from './acceptor.ts';
-import { StreamsActor, type StreamsNews } from './actor.ts';
-import type { EndParts } from './ends.ts';
+import { StreamsActor, type StreamsActorMessage } from './actor.ts';
+import type { EndDependencies } from './ends.ts';
 import { encodeHeader } from './header.ts';
 import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
@@ -31,23 +31,28 @@ const LINK_WAIT_MS = 10_000;
 
 export class EmbedderStreams {
   readonly protocols: readonly Protocol[] = [
-    { prefix: PREFIX, feature: EMBEDDER_FEATURE, spawn: (host, parts) => this.#spawn(host, parts) },
+    {
+      prefix: PREFIX,
+      feature: EMBEDDER_FEATURE,
+      spawn: (host, dependencies) => this.#spawn(host, dependencies),
+    },
   ];
   readonly #settings: StreamsSettings;
   readonly #succession: Succession;
   readonly #acceptors = new Map<string, Acceptor>();
   #isStopped = false;
-  #spawned: { readonly actor: StreamsActor; readonly parts: ProtocolParts } | null = null;
+  #spawned: { readonly actor: StreamsActor; readonly dependencies: ProtocolDependencies } | null =
+    null;
   /** Delivers a message even to a full mailbox, which only peers' messages can fill. */
-  #deliver: (news: StreamsNews) => void = () => {};
-  #onException: EmbedderParts['onException'] = () => {};
+  #deliver: (message: StreamsActorMessage) => void = () => {};
+  #onException: EmbedderDependencies['onException'] = () => {};
 
   constructor(settings: StreamsSettings, succession: Succession) {
     this.#settings = settings;
     this.#succession = succession;
   }
 
-  start({ calls, onException }: EmbedderParts): Streams {
+  start({ calls, onException }: EmbedderDependencies): Streams {
     this.#onException = onException;
     return {
       open: (host, name, options) => this.#open(calls, host, name, options),
@@ -63,34 +68,34 @@ export class EmbedderStreams {
   }
 
   async #open(
-    calls: EmbedderParts['calls'],
+    calls: EmbedderDependencies['calls'],
     host: string,
     name: string,
-    given: Parameters<Streams['open']>[2],
+    rawOptions: Parameters<Streams['open']>[2],
   ): Promise<Writable> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
-    const peer = accept(nodeId, 'the host of a stream', host);
-    accept(streamName, 'the name of a stream', name);
-    const options = acceptCallOptions(given);
-    const header = given?.header === undefined ? undefined : encodeHeader(given.header);
+    const peer = validateInput(nodeId, 'the host of a stream', host);
+    validateInput(streamName, 'the name of a stream', name);
+    const options = acceptCallOptions(rawOptions);
+    const header = rawOptions?.header === undefined ? undefined : encodeHeader(rawOptions.header);
     if (peer === this.#settings.id) {
       throw new DwcpError('ERR_DWCP_USAGE', `${peer} cannot open a stream to itself`, {
         hint: 'Call the handler directly, with a PassThrough stream.',
       });
     }
-    const id = this.#spawned.parts.random.stream(PREFIX).below(Number.MAX_SAFE_INTEGER);
+    const id = this.#spawned.dependencies.random.stream(PREFIX).below(Number.MAX_SAFE_INTEGER);
     const end: StreamEnd = { peer, side: 'writer', id };
     const linkWaitMs = options.timeoutMs === undefined ? LINK_WAIT_MS : Number.POSITIVE_INFINITY;
     let opening: Writable | undefined;
     try {
       const stream = await calls.begin<Writable>((done) => {
-        const writer = new StreamWriter(this.#partsOf(end, name), done);
+        const writer = new StreamWriter(this.#endDependencies(end, name), done);
         opening = writer.stream;
         const input = { type: 'open', end, name, header, linkWaitMs } as const;
         this.#deliver({ type: 'open', input, writer });
       }, options);
       const destroy = (error: DwcpError): void => void stream.destroy(error);
-      return stream.once('close', whenGivenUp({ signal: options.signal }, destroy));
+      return stream.once('close', onAbortOrTimeout({ signal: options.signal }, destroy));
     } catch (error) {
       opening?.destroy(error as Error);
       throw error;
@@ -98,16 +103,20 @@ export class EmbedderStreams {
   }
 
   #accept(name: string, handler: StreamHandler, options: unknown): () => void {
-    accept(streamName, 'the name of a stream', name);
-    accept(callable, 'the handler of a stream', handler);
+    validateInput(streamName, 'the name of a stream', name);
+    validateInput(callable, 'the handler of a stream', handler);
     const { signal } = acceptCallOptions(options);
     if (signal?.aborted) return () => {};
-    const earlier = this.#acceptors.get(name);
-    if (earlier?.isSuperseded()) earlier.close();
+    const previousAcceptor = this.#acceptors.get(name);
+    if (previousAcceptor?.isSuperseded()) previousAcceptor.close();
     if (this.#acceptors.has(name)) {
-      throw new DwcpError('ERR_DWCP_USAGE', `the stream ${shown(name)} already has a handler`, {
-        hint: 'Call the function that the earlier accept() returned first.',
-      });
+      throw new DwcpError(
+        'ERR_DWCP_USAGE',
+        `the stream ${formatValue(name)} already has a handler`,
+        {
+          hint: 'Call the function that the earlier accept() returned first.',
+        },
+      );
     }
     const acceptor = new Acceptor({
       handler,
@@ -119,35 +128,35 @@ export class EmbedderStreams {
     return () => acceptor.close();
   }
 
-  #spawn(host: ActorHost, parts: ProtocolParts): ActorRef<PeerNews> {
+  #spawn(host: ActorHost, dependencies: ProtocolDependencies): ActorRef<PeerEvent> {
     const { id: self, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
     const actor = new StreamsActor({
-      ...parts,
-      options: { self, graceMs: resumeGraceMs, isMember: parts.group.mayBeMember },
+      ...dependencies,
+      options: { self, graceMs: resumeGraceMs, isMember: dependencies.group.mayBeMember },
       acceptors: this.#acceptors,
-      partsOf: (end, name) => this.#partsOf(end, name),
+      endDependencies: (end, name) => this.#endDependencies(end, name),
       report: this.#report,
     });
-    this.#spawned = { actor, parts };
-    const ref = host.spawn<null, StreamsNews>({
+    this.#spawned = { actor, dependencies };
+    const ref = host.spawn<null, StreamsActorMessage>({
       name: PREFIX,
       mailboxLimit: MAILBOX_LIMIT,
       initialState: (context) => {
-        this.#deliver = (news) => context.completion(() => news)(succeeded(undefined));
+        this.#deliver = (message) => context.completion(() => message)(succeeded(undefined));
         return null;
       },
-      behavior: (state, news, context) => {
-        actor.receive(news, context);
+      behavior: (state, message, context) => {
+        actor.receive(message, context);
         return state;
       },
       onStop: () => actor.close(),
     });
     // Until the actor's first turn, no peer is linked.
-    this.#deliver = (news) => void ref.tell(news);
+    this.#deliver = (message) => void ref.tell(message);
     // Peers repeat their messages, but a link's change is reported only once.
-    const tell: ActorRef<PeerNews>['tell'] = (news) => {
-      if (news.type === 'envelope') return ref.tell(news);
-      this.#deliver(news);
+    const tell: ActorRef<PeerEvent>['tell'] = (message) => {
+      if (message.type === 'envelope') return ref.tell(message);
+      this.#deliver(message);
       return 'accepted';
     };
     return { path: ref.path, incarnation: ref.incarnation, tell };
@@ -155,7 +164,7 @@ export class EmbedderStreams {
 
   readonly #report = (input: StreamsInput): void => this.#deliver({ type: 'input', input });
 
-  #partsOf(end: StreamEnd, name: string): EndParts {
+  #endDependencies(end: StreamEnd, name: string): EndDependencies {
     const { id: self } = this.#settings;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     return {

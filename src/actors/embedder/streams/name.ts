@@ -1,8 +1,8 @@
-import type { Form } from '../../../util/input/form.ts';
+import type { Validator } from '../../../util/input/validator.ts';
 
 const NAME = /^[^\p{Cc}\p{Cs}]{1,255}$/u;
 
-export const streamName: Form<string> = {
+export const streamName: Validator<string> = {
   allowed: 'a name of 1 to 255 characters without control characters, such as "image"',
   read: (value) => (typeof value === 'string' && NAME.test(value) ? value : null),
 };

@@ -8,7 +8,7 @@ import type { PipeReader } from '../../../ports/transport.ts';
 import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import { textOf } from '../actors/codec.ts';
-import { CONTAINED, containErrors, type EndParts } from './ends.ts';
+import { CAPTURE_REJECTIONS, containErrors, type EndDependencies } from './ends.ts';
 
 export type StreamHandler = (incoming: IncomingStream) => unknown;
 
@@ -17,7 +17,7 @@ const HIGH_WATER_BYTES = 64 * 1024;
 const CAUSES_MAX = 8;
 
 export class StreamReader {
-  readonly #parts: EndParts;
+  readonly #dependencies: EndDependencies;
   readonly #onClosed: () => void;
   readonly #stream: Readable;
   #pipe: PipeReader | null = null;
@@ -29,11 +29,11 @@ export class StreamReader {
   /** Why this side ended the stream. A handler that passes one on, even wrapped, has no bug. */
   readonly #reasons = new Set<unknown>();
 
-  constructor(parts: EndParts, onClosed: () => void) {
-    this.#parts = parts;
+  constructor(dependencies: EndDependencies, onClosed: () => void) {
+    this.#dependencies = dependencies;
     this.#onClosed = onClosed;
     this.#stream = new Readable({
-      ...CONTAINED,
+      ...CAPTURE_REJECTIONS,
       highWaterMark: HIGH_WATER_BYTES,
       read: () => this.#pipe?.resume(),
       destroy: (error, callback) => {
@@ -42,13 +42,13 @@ export class StreamReader {
         process.nextTick(() => this.#settle());
       },
     });
-    containErrors(this.#stream, (thrown) => this.#threw(thrown));
+    containErrors(this.#stream, (thrown) => this.#onHandlerThrew(thrown));
   }
 
   start(pipe: PipeReader, handler: StreamHandler, headerJson: string | undefined): void {
     this.#pipe = pipe;
     const header: unknown = headerJson === undefined ? undefined : JSON.parse(headerJson);
-    const incoming = { from: this.#parts.title.from, stream: this.#stream, header };
+    const incoming = { from: this.#dependencies.title.from, stream: this.#stream, header };
     Promise.resolve(incoming)
       .then(handler)
       .then(
@@ -56,7 +56,7 @@ export class StreamReader {
           this.#hasReturned = true;
           this.#settle();
         },
-        (thrown) => this.#threw(thrown),
+        (thrown) => this.#onHandlerThrew(thrown),
       );
   }
 
@@ -91,7 +91,7 @@ export class StreamReader {
 
   /** The signal of `accept` was aborted. */
   abort(reason: unknown): void {
-    const { end, title, report } = this.#parts;
+    const { end, title, report } = this.#dependencies;
     this.#reasons.add(reason);
     const cause = failure('ERR_DWCP_CANCELLED', `the handler on ${title.to} was aborted`);
     report({ type: 'failed', end, failure: cause });
@@ -107,7 +107,7 @@ export class StreamReader {
   #endIfComplete(): void {
     if (this.#sizeBytes === null || this.#receivedBytes < this.#sizeBytes) return;
     if (this.#receivedBytes === this.#sizeBytes) return void this.#stream.push(null);
-    const { from } = this.#parts.title;
+    const { from } = this.#dependencies.title;
     this.#fail(failure('ERR_DWCP_PROTOCOL', `${from} sent more bytes than it announced`));
   }
 
@@ -115,7 +115,7 @@ export class StreamReader {
   #settle(): void {
     if (!this.#hasReturned || !this.#stream.destroyed) return;
     if (!this.#stream.readableEnded) return this.#giveUp();
-    this.#parts.report({ type: 'succeeded', end: this.#parts.end });
+    this.#dependencies.report({ type: 'succeeded', end: this.#dependencies.end });
   }
 
   #giveUp(): void {
@@ -126,24 +126,29 @@ export class StreamReader {
     this.#fail(this.#handlerFailure(errored ? `${what}: ${textOf(errored)}` : what));
   }
 
-  #threw(cause: unknown): void {
+  #onHandlerThrew(cause: unknown): void {
     if (causesOf(cause).some((each) => this.#isExpected(each))) return;
     const failed = this.#handlerFailure(`threw: ${textOf(cause)}`);
-    const { code, message } = streamError(this.#parts.title, failed);
+    const { code, message } = streamError(this.#dependencies.title, failed);
     this.#fail(failed);
-    this.#parts.onException(new DwcpError(code, message, { cause, hint: 'Fix the handler.' }));
+    this.#dependencies.onException(
+      new DwcpError(code, message, { cause, hint: 'Fix the handler.' }),
+    );
   }
 
   #isExpected(thrown: unknown): boolean {
-    return this.#reasons.has(thrown) || (this.#parts.isStopped() && isInterruption(thrown));
+    return this.#reasons.has(thrown) || (this.#dependencies.isStopped() && isInterruption(thrown));
   }
 
   #handlerFailure(what: string): Failure {
-    return failure('ERR_DWCP_HANDLER_FAILED', `the handler on ${this.#parts.title.to} ${what}`);
+    return failure(
+      'ERR_DWCP_HANDLER_FAILED',
+      `the handler on ${this.#dependencies.title.to} ${what}`,
+    );
   }
 
   #fail(cause: Failure): void {
-    const { end, title, report } = this.#parts;
+    const { end, title, report } = this.#dependencies;
     report({ type: 'failed', end, failure: cause });
     queueMicrotask(() => this.#destroy(streamError(title, cause)));
   }

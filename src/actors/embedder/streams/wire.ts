@@ -27,7 +27,7 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
   }
   const { id, opening, writing, ended, aborted, reading, succeeded, failed } = wire;
   if (!Number.isSafeInteger(id)) return null;
-  if (opening) return openingOf(id, opening);
+  if (opening) return decodeOpening(id, opening);
   if (ended) {
     const sizeBytes = ended.sizeBytes ?? 0;
     return Number.isSafeInteger(sizeBytes) ? { id, type: 'ended', sizeBytes } : null;
@@ -39,7 +39,7 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
   return succeeded ? { id, type: 'succeeded' } : null;
 }
 
-function openingOf(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
+function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
   const name = streamName.read((opening.header ?? opening).name);
   if (name === null) return null;
   if (!opening.header) return { id, type: 'opening', name };

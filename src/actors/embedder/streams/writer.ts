@@ -1,10 +1,15 @@
 /** The sending end of a stream: a `Writable` over a pipe of the bulk link. */
 import { Writable } from 'node:stream';
 import type { PipeWriter } from '../../../ports/transport.ts';
-import { failure, titleOf } from '../../../protocols/streams/failures.ts';
+import { describeStream, failure } from '../../../protocols/streams/failures.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { textOf } from '../actors/codec.ts';
-import { CONTAINED, containCallbacks, containErrors, type EndParts } from './ends.ts';
+import {
+  CAPTURE_REJECTIONS,
+  containCallbacks,
+  containErrors,
+  type EndDependencies,
+} from './ends.ts';
 
 /** Writes that wait together share a chunk of the transfer. */
 const HIGH_WATER_BYTES = 256 * 1024;
@@ -13,19 +18,19 @@ type Callback = (error?: Error | null) => void;
 
 export class StreamWriter {
   readonly stream: Writable;
-  readonly #parts: EndParts;
+  readonly #dependencies: EndDependencies;
   readonly #onOpened: Completion<Writable>;
   #pipe: PipeWriter | null = null;
   #sizeBytes = 0;
   /** Node's callback for the write or the end that is in progress. */
   #pending: Callback | null = null;
 
-  constructor(parts: EndParts, onOpened: Completion<Writable>) {
-    this.#parts = parts;
+  constructor(dependencies: EndDependencies, onOpened: Completion<Writable>) {
+    this.#dependencies = dependencies;
     this.#onOpened = onOpened;
-    const { end, title, report } = parts;
+    const { end, title, report } = dependencies;
     this.stream = new Writable({
-      ...CONTAINED,
+      ...CAPTURE_REJECTIONS,
       highWaterMark: HIGH_WATER_BYTES,
       writev: (chunks, callback) => {
         this.#pending = callback;
@@ -44,13 +49,13 @@ export class StreamWriter {
         report({ type: 'failed', end, failure: failure('ERR_DWCP_CANCELLED', reason) });
         // Node calls no callback inside `destroy`, so neither do we.
         queueMicrotask(() => {
-          this.#complete(error ?? destroyed(parts));
+          this.#complete(error ?? streamDestroyedError(dependencies));
           callback(error);
         });
       },
     });
-    containErrors(this.stream, (thrown) => this.#threw(thrown));
-    containCallbacks(this.stream, (thrown) => this.#threw(thrown));
+    containErrors(this.stream, (thrown) => this.#onCallbackThrew(thrown));
+    containCallbacks(this.stream, (thrown) => this.#onCallbackThrew(thrown));
   }
 
   start(pipe: PipeWriter): void {
@@ -71,17 +76,17 @@ export class StreamWriter {
     callback?.(error);
   }
 
-  #threw(cause: unknown): void {
-    const what = `a callback of ${titleOf(this.#parts.title)} threw: ${textOf(cause)}`;
+  #onCallbackThrew(cause: unknown): void {
+    const what = `a callback of ${describeStream(this.#dependencies.title)} threw: ${textOf(cause)}`;
     const hint = 'Fix the code that writes the stream.';
     const error = new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause, hint });
-    this.#parts.onException(error);
+    this.#dependencies.onException(error);
     this.stream.destroy(error);
   }
 }
 
-function destroyed({ title }: EndParts): DwcpError {
-  return new DwcpError('ERR_DWCP_CANCELLED', `${titleOf(title)} was destroyed`, {
+function streamDestroyedError({ title }: EndDependencies): DwcpError {
+  return new DwcpError('ERR_DWCP_CANCELLED', `${describeStream(title)} was destroyed`, {
     hint: 'Open a new stream to send the data again.',
   });
 }

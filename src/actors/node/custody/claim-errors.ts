@@ -4,16 +4,16 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { nothingToClaim } from '../../migration/shell.ts';
+import { nothingToClaimError } from '../../migration/shell.ts';
 
 export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
-  const named = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
-  const ifOff = `The VM may run there. Only if "${owner}" is off too: ${named}`;
+  const claimCommand = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
+  const ifOff = `The VM may run there. Only if "${owner}" is off too: ${claimCommand}`;
   const refused = (what: string, hint: string): DwcpError =>
     new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
   switch (refusal.type) {
     case 'ownVm':
-      return nothingToClaim(vm);
+      return nothingToClaimError(vm);
     case 'otherOwner':
       return refused(
         `"${vm}" is owned by "${owner}", not by the host that you named as powered off`,
@@ -34,20 +34,20 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
   }
 }
 
-export function unknownVm(vm: string): DwcpError {
+export function unknownVmError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `the cluster has no record of a VM "${vm}"`, {
     hint: 'No host owns it, so there is nothing to take over. Check the name, or start the VM.',
   });
 }
 
-export function oldCopyHere({ vm, owner }: VmOwnership): DwcpError {
+export function staleLocalCopyError({ vm, owner }: VmOwnership): DwcpError {
   const what = `cannot take over the VM yet: this host still has an outdated process of "${vm}", left from before the VM moved to "${owner}"`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'The agent kills it once the cluster has a quorum. Claim again when "dwcp vm list" no longer shows it.',
   });
 }
 
-export function contradictoryChoice(): DwcpError {
+export function contradictoryChoiceError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_USAGE',
     'cannot both discard and resume the paused VM process that a migration left on this host',

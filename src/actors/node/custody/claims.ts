@@ -5,7 +5,7 @@
  */
 import type { ClaimReceipt } from '../../../api.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
-import { undecidedCopy } from '../../../protocols/migration/source/claimed-copy.ts';
+import { undecidedCopyError } from '../../../protocols/migration/source/claimed-copy.ts';
 import {
   Claim,
   type ClaimEffect,
@@ -18,16 +18,16 @@ import type { SessionLink } from '../../migration/shell.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { ClaimCommand, NodeContext } from '../messages.ts';
-import { mayRun } from '../migrations/admission.ts';
+import { mayAlreadyRunError } from '../migrations/admission.ts';
 import type { SessionTable } from '../migrations/sessions.ts';
 import type { NodeActorOptions } from '../options.ts';
-import { claimError, oldCopyHere, unknownVm } from './claim-errors.ts';
+import { claimError, staleLocalCopyError, unknownVmError } from './claim-errors.ts';
 
-export type ClaimNews =
+export type ClaimEvent =
   | { readonly type: 'claimInput'; readonly command: ClaimCommand; readonly input: ClaimInput }
   | { readonly type: 'reviewClaims' };
 
-export interface ClaimParts {
+export interface ClaimDependencies {
   readonly options: NodeActorOptions;
   readonly guests: GuestTable;
   readonly sessions: SessionTable;
@@ -37,7 +37,7 @@ export interface ClaimParts {
 interface OpenClaim {
   readonly core: Claim;
   /** The link over which the VM's owner was last pinged, to check that it really is dead. */
-  pinged: SessionLink | null;
+  pingedLink: SessionLink | null;
   endPreparation?: () => void;
 }
 
@@ -55,21 +55,21 @@ const REVIEW_US = 100_000;
 const WAITING_MAX = 256;
 
 export class Claims {
-  readonly #parts: ClaimParts;
+  readonly #dependencies: ClaimDependencies;
   readonly #open = new Map<ClaimCommand, OpenClaim>();
 
-  constructor(parts: ClaimParts) {
-    this.#parts = parts;
+  constructor(dependencies: ClaimDependencies) {
+    this.#dependencies = dependencies;
   }
 
-  receive(news: ClaimCommand | ClaimNews, context: NodeContext): void {
+  receive(message: ClaimCommand | ClaimEvent, context: NodeContext): void {
     const review = { type: 'review', nowUs: context.nowUs() } as const;
-    switch (news.type) {
+    switch (message.type) {
       case 'claim':
-        this.#open.set(news, { core: this.#newClaim(news, review.nowUs), pinged: null });
-        return this.#step(news, review, context);
+        this.#open.set(message, { core: this.#newClaim(message, review.nowUs), pingedLink: null });
+        return this.#step(message, review, context);
       case 'claimInput':
-        return this.#step(news.command, news.input, context);
+        return this.#step(message.command, message.input, context);
       case 'reviewClaims':
         for (const command of [...this.#open.keys()]) this.#step(command, review, context);
     }
@@ -80,21 +80,21 @@ export class Claims {
    * recovery it would ask about any copy that is not known to be outdated.
    */
   guestExited(vm: string): void {
-    const { guests, sessions } = this.#parts;
+    const { guests, sessions } = this.#dependencies;
     const source = sessions.sourceOf(vm);
     if (guests.get(vm)?.isGone && source?.copy?.() !== 'outdated')
       source?.ref.tell({ type: 'copyGone' });
   }
 
-  #newClaim({ guestName: vm, operator, terms = {} }: ClaimCommand, nowUs: number): Claim {
+  #newClaim({ guestName: vm, operator, parameters = {} }: ClaimCommand, nowUs: number): Claim {
     const untilUs = nowUs + (this.#open.size < WAITING_MAX ? OWNER_SILENCE_US : 0);
-    const { from = null, discardCopy, resumeCopy } = terms;
+    const { from = null, discardCopy, resumeCopy } = parameters;
     const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
     return new Claim({ vm, operator, untilUs, from, choice }, this.#knowledgeOf(vm));
   }
 
   #knowledgeOf(vm: string): ClaimKnowledge {
-    const { options, guests, sessions } = this.#parts;
+    const { options, guests, sessions } = this.#dependencies;
     const { id: self, ownership, view, awaitsLink } = options;
     return {
       self,
@@ -104,7 +104,7 @@ export class Claims {
       entry: () => ownership.get(vm),
       history: () => ownership.history(vm),
       guest: () => guests.get(vm),
-      silentPid: () => view.silent.get(vm),
+      unresponsivePid: () => view.silent.get(vm),
       needsPreparation: () => view.preparations.isNeeded(),
       source: () => {
         const session = sessions.sourceOf(vm);
@@ -127,20 +127,20 @@ export class Claims {
     claim: OpenClaim,
     context: NodeContext,
   ): void {
-    const { options, sessions, links } = this.#parts;
-    const { guestName: vm, operator, terms: { resumeCopy = false } = {} } = command;
-    const news = (input: ClaimInput): ClaimNews => ({ type: 'claimInput', command, input });
+    const { options, sessions, links } = this.#dependencies;
+    const { guestName: vm, operator, parameters: { resumeCopy = false } = {} } = command;
+    const message = (input: ClaimInput): ClaimEvent => ({ type: 'claimInput', command, input });
     switch (effect.type) {
       case 'awaitOwner':
       case 'awaitFormerOwner': {
         context.setTimer('claims', context.nowUs() + REVIEW_US, { type: 'reviewClaims' });
         const link = links.get(effect.owner);
-        if (link === null || link === claim.pinged) return;
-        claim.pinged = link;
+        if (link === null || link === claim.pingedLink) return;
+        claim.pingedLink = link;
         const type = effect.type === 'awaitOwner' ? 'ownerHeard' : 'formerOwnerHeard';
-        const heard = context.listener<null>(() => news({ type }));
-        const onHeard = (): void => void heard(null);
-        return context.effect(() => link.link.tell({ type: 'probe', onHeard }));
+        const notify = context.listener<null>(() => message({ type }));
+        const onPeerResponse = (): void => void notify(null);
+        return context.effect(() => link.link.tell({ type: 'probe', onPeerResponse }));
       }
       case 'discardCopy':
         return void sessions.sourceOf(vm)?.ref.tell({ type: 'discardCopy' });
@@ -148,7 +148,7 @@ export class Claims {
         return void sessions.sourceOf(vm)?.ref.tell({ type: 'claimed', operator, resumeCopy });
       case 'prepare': {
         const done = context.completion<void>((outcome) =>
-          news({ type: 'prepared', outcome, nowUs: context.nowUs() }),
+          message({ type: 'prepared', outcome, nowUs: context.nowUs() }),
         );
         return context.effect(() => {
           claim.endPreparation = options.view.preparations.prepare({ vm, from: null }, done);
@@ -156,7 +156,7 @@ export class Claims {
       }
       case 'propose': {
         const done = context.completion<OwnershipAnswer>((outcome) =>
-          news({ type: 'answered', outcome }),
+          message({ type: 'answered', outcome }),
         );
         const { ownership } = options;
         return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
@@ -178,15 +178,15 @@ function receiptOf(vm: string, host: string, result: ClaimResult): Outcome<Claim
       );
     }
     case 'choiceMissing':
-      return failed(undecidedCopy(vm));
+      return failed(undecidedCopyError(vm));
     case 'unknownVm':
-      return failed(unknownVm(vm));
+      return failed(unknownVmError(vm));
     case 'refused':
       return failed(claimError(result.refusal, result.entry));
     case 'oldCopyHere':
-      return failed(oldCopyHere(result.entry));
+      return failed(staleLocalCopyError(result.entry));
     case 'silentCopyHere':
-      return failed(mayRun(vm, host, result.pid));
+      return failed(mayAlreadyRunError(vm, host, result.pid));
     case 'notTaken': {
       const what = `the cluster rejected the request to take over "${vm}" (${result.code})`;
       const hint = 'Its owner changed meanwhile. See who owns it with: dwcp status';

@@ -30,8 +30,8 @@ export class EndReports {
 
   /** Reads the reports of earlier agents. An unreadable one leaves its VM off. */
   read(done: () => void): void {
-    this.#storage.list(PREFIX, (listed) => {
-      for (const { key, value } of listed.ok ? listed.value : []) {
+    this.#storage.list(PREFIX, (listing) => {
+      for (const { key, value } of listing.ok ? listing.value : []) {
         const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
@@ -52,7 +52,7 @@ export class EndReports {
    * For the first start after an upgrade. An older release kept no stops, so a VM that has ended
    * since it ran may have been stopped. As under that release, only autostart starts it.
    */
-  doubtAll(): void {
+  markAllUnexplained(): void {
     for (const [vm, end] of this.#pending)
       this.#store(vm, { ...end, ending: 'unexplained' }, () => {});
   }

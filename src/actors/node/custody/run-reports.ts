@@ -10,7 +10,7 @@ import type { OpenImage } from '../../../ports/ownership/history.ts';
 import { firstBeatUs } from '../../../util/beat.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
-import { askedId } from '../../ids.ts';
+import { migrationIdOfAttempt } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
 import type { VolumeRegistry } from '../../volumes/registry.ts';
 
@@ -21,7 +21,7 @@ interface Run {
   readonly offsetUs?: number;
 }
 
-export type ReportNews =
+export type RunReportMessage =
   | {
       readonly type: 'imagesRead';
       readonly run: Run;
@@ -34,13 +34,13 @@ export type ReportNews =
   | { readonly type: 'runReported'; readonly run: Run; readonly text: string | null }
   | { readonly type: 'flushLate'; readonly run: Run };
 
-type Context = Pick<ActorContext<ReportNews>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
+type Context = Pick<ActorContext<RunReportMessage>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
 
 /**
  * The reporting state of one VM. A check reads the VM's disk images and reports any change to the
  * log. Only one check per VM runs at a time, so that an older report cannot overwrite a newer one.
  */
-interface Reporting {
+interface ReportState {
   /** The callbacks that wait for the running check. Null while no check runs. */
   served: (() => void)[] | null;
   /**
@@ -50,7 +50,7 @@ interface Reporting {
   waiting: (() => void)[];
   nextCheckUs: number;
   /** The last report of the VM's disk images that the replicated log acknowledged. */
-  answered: string | null;
+  acknowledgedReport: string | null;
   /** The images that were last read. */
   images: readonly OpenImage[];
 }
@@ -68,7 +68,7 @@ export function isReported(
   view: NodeView,
 ): boolean {
   if (migrationId === null || view.isHeld(migrationId)) return true;
-  const phase = view.migrations.get(askedId(migrationId))?.phase;
+  const phase = view.migrations.get(migrationIdOfAttempt(migrationId))?.phase;
   return phase === 'preflight' || phase === 'precopy';
 }
 
@@ -76,7 +76,7 @@ export class RunReports {
   readonly #host: string;
   readonly #ownership: Ownership;
   readonly #volumes: VolumeRegistry | undefined;
-  readonly #byGuest = new WeakMap<Guest, Reporting>();
+  readonly #byGuest = new WeakMap<Guest, ReportState>();
 
   constructor(host: string, ownership: Ownership, volumes?: VolumeRegistry) {
     this.#volumes = volumes;
@@ -102,24 +102,25 @@ export class RunReports {
     this.#check(run, context);
   }
 
-  receive(news: ReportNews, context: Context): void {
-    const { run } = news;
+  receive(message: RunReportMessage, context: Context): void {
+    const { run } = message;
     const reporting = this.#reporting(run);
-    if (news.type === 'imagesRead' && news.outcome.ok) {
-      reporting.images = news.outcome.value;
+    if (message.type === 'imagesRead' && message.outcome.ok) {
+      reporting.images = message.outcome.value;
       const reported = reporting.images.filter(({ isUnreported }) => !isUnreported);
       const text = JSON.stringify([run.epoch, reported]);
-      if (text !== reporting.answered) return this.#propose(run, reported, text, context);
+      if (text !== reporting.acknowledgedReport) return this.#propose(run, reported, text, context);
     }
-    if (news.type === 'runReported') reporting.answered = news.text;
+    if (message.type === 'runReported') reporting.acknowledgedReport = message.text;
     for (const next of reporting.served?.splice(0) ?? []) context.effect(next);
-    if (news.type === 'flushLate') {
+    if (message.type === 'flushLate') {
       for (const next of reporting.waiting.splice(0)) context.effect(next);
       return;
     }
     reporting.served = null;
-    const { answered, images } = reporting;
-    if (answered !== null) context.effect(() => this.#volumes?.keepCurrent(run.guest, images));
+    const { acknowledgedReport, images } = reporting;
+    if (acknowledgedReport !== null)
+      context.effect(() => this.#volumes?.keepCurrent(run.guest, images));
     if (reporting.waiting.length > 0) this.#check(run, context);
   }
 
@@ -152,8 +153,14 @@ export class RunReports {
     context.effect(() => this.#ownership.propose(report, null, answered));
   }
 
-  #reporting({ guest }: Run): Reporting {
-    const fresh = { served: null, waiting: [], nextCheckUs: 0, answered: null, images: [] };
+  #reporting({ guest }: Run): ReportState {
+    const fresh = {
+      served: null,
+      waiting: [],
+      nextCheckUs: 0,
+      acknowledgedReport: null,
+      images: [],
+    };
     if (!this.#byGuest.has(guest)) this.#byGuest.set(guest, fresh);
     return this.#byGuest.get(guest) ?? fresh;
   }

@@ -1,7 +1,7 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
-import { transfersOf } from '../../../protocols/migration/transfers.ts';
-import type { MigrationTerms } from '../../../protocols/migration/types.ts';
-import { drained, shuttingDown } from '../../../protocols/vms/errors.ts';
+import { countTransfers } from '../../../protocols/migration/transfers.ts';
+import type { MigrationParameters } from '../../../protocols/migration/types.ts';
+import { hostDrainedError, hostShuttingDownError } from '../../../protocols/vms/errors.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
@@ -50,10 +50,10 @@ export class Admission {
         hint: 'Name another host: dwcp host list',
       });
     }
-    if (this.#options.view.isDrained(to)) return drained(to);
+    if (this.#options.view.isDrained(to)) return hostDrainedError(to);
     if (this.#links.get(to) === null) {
       const { leader, problem } = this.#options.ownership.group();
-      if (leader === null && problem !== null) return noMajority(guestName, problem);
+      if (leader === null && problem !== null) return noQuorumError(guestName, problem);
       return new DwcpError(
         'ERR_DWCP_PEER_UNREACHABLE',
         `the destination "${to}" is not connected`,
@@ -81,20 +81,20 @@ export class Admission {
   }
 
   /** Why this host cannot receive the VM, or null if it can. */
-  refusalToReceive(terms: MigrationTerms, from: string): DwcpError | null {
+  refusalToReceive(parameters: MigrationParameters, from: string): DwcpError | null {
     const { id, maxConcurrentMigrations } = this.#options;
-    if (this.isFull()) return limitReached(id, maxConcurrentMigrations);
+    if (this.isFull()) return limitReachedError(id, maxConcurrentMigrations);
     // The source has checked this too, but not against a migration that began here meanwhile.
-    const isLinkFull = this.#sessions.isLinkFull(from, transfersOf(terms, 'destination'));
-    return isLinkFull ? linkFull(from, id) : this.refusalOfVm(terms.guestName);
+    const isLinkFull = this.#sessions.isLinkFull(from, countTransfers(parameters, 'destination'));
+    return isLinkFull ? linkFullError(from, id) : this.refusalOfVm(parameters.guestName);
   }
 
   /** Like `refusalToReceive`, but without the limits on concurrent migrations. */
   refusalOfVm(guestName: string): DwcpError | null {
     const { id, view } = this.#options;
-    if (view.shutdown !== null) return shuttingDown(id);
+    if (view.shutdown !== null) return hostShuttingDownError(id);
     const pid = view.silent.get(guestName);
-    if (pid !== undefined) return mayRun(guestName, id, pid);
+    if (pid !== undefined) return mayAlreadyRunError(guestName, id, pid);
     if (this.#guests.get(guestName) === undefined) return null;
     const what = `"${id}" already has a VM named "${guestName}"`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -108,14 +108,14 @@ export class Admission {
   }
 }
 
-export function limitReached(host: string, max: number): DwcpError {
+export function limitReachedError(host: string, max: number): DwcpError {
   const what = `"${host}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',
   });
 }
 
-function linkFull(from: string, to: string): DwcpError {
+function linkFullError(from: string, to: string): DwcpError {
   const what = `the link between "${from}" and "${to}" carries as many disks as it can`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for one of its migrations to end.' });
 }
@@ -124,7 +124,7 @@ function linkFull(from: string, to: string): DwcpError {
  * The error for a migration that is refused because the cluster has no quorum. It is reported even
  * if the destination is also disconnected, because bringing back only that host might not help.
  */
-export function noMajority(guestName: string, problem: string): DwcpError {
+export function noQuorumError(guestName: string, problem: string): DwcpError {
   const what = `"${guestName}" cannot be migrated while the cluster has no quorum, so it stays here: ${problem}`;
   return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
     hint: 'Bring back enough voters for a quorum; "dwcp group list" shows them. The VM keeps running meanwhile.',
@@ -135,7 +135,7 @@ export function noMajority(guestName: string, problem: string): DwcpError {
  * The error for a VM name that belongs to an unresponsive process on this host. The name must not
  * be reused: if that process answered later, it could be mistaken for the new VM and resumed.
  */
-export function mayRun(guestName: string, host: string, pid: number): DwcpError {
+export function mayAlreadyRunError(guestName: string, host: string, pid: number): DwcpError {
   const what = `"${guestName}" may already be running on "${host}": its process ${pid} does not answer`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `The agent on ${host} tries to reach that process every few seconds. If it stays unresponsive, kill process ${pid} there, which ends that VM, and try again.`,

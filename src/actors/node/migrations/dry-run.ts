@@ -8,9 +8,9 @@ import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../../api.ts';
 import type { Guest, GuestDescription } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
-import { evenly, moveMs } from '../../../protocols/forecast/duration.ts';
-import type { MigrationTerms } from '../../../protocols/migration/types.ts';
-import { unholdable } from '../../../protocols/migration/unholdable.ts';
+import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
+import type { MigrationParameters } from '../../../protocols/migration/types.ts';
+import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
 import {
   type Completion,
   DwcpError,
@@ -19,13 +19,17 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { checkSource } from '../../migration/handover.ts';
-import { HeardRemarks } from '../../migration/heard-remarks.ts';
-import { bytesOf, describeFor, termsOf } from '../../migration/terms.ts';
-import { decodeMessage, encodeTerms, sessionPath } from '../../migration/wire.ts';
+import {
+  buildMigrationParameters,
+  bytesOf,
+  describeForMigration,
+} from '../../migration/parameters.ts';
+import { ReceivedWarnings } from '../../migration/received-warnings.ts';
+import { decodeMessage, encodeParameters, sessionPath } from '../../migration/wire.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
-import { noMajority } from './admission.ts';
-import type { InboxParts } from './inbox.ts';
+import { noQuorumError } from './admission.ts';
+import type { InboxDependencies } from './inbox.ts';
 
 /** Concurrent dry runs are limited because each one starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
@@ -34,7 +38,7 @@ export const DRY_RUNS_MAX = 16;
  * VM does not matter, because the QEMU of a dry run allocates no RAM ahead.
  */
 const ANSWER_WITHIN_US = 25_000_000;
-const LINK_LOOK_US = 100_000;
+const LINK_POLL_US = 100_000;
 
 const spaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
 const reasonSchema = z.string().regex(/^[ -~]{1,200}$/);
@@ -50,29 +54,29 @@ interface DryRunCommand {
 
 export type DryRunMessage = { readonly type: 'dryRun'; readonly id: string } & (
   | DryRunCommand
-  | { readonly step: 'examined'; readonly outcome: Outcome<Examined> }
+  | { readonly step: 'examined'; readonly outcome: Outcome<SourceCheckResult> }
   | { readonly step: 'late' }
 );
 
-interface Examined {
-  readonly terms: MigrationTerms;
+interface SourceCheckResult {
+  readonly parameters: MigrationParameters;
   readonly dirtyBytesPerSec: number | null;
 }
 
 interface DryRun extends DryRunCommand {
   readonly id: string;
   readonly guest: Guest;
-  examined: Examined | null;
+  examined: SourceCheckResult | null;
 }
 
 export class DryRuns {
   readonly #host: NodeActorOptions;
-  readonly #parts: Omit<InboxParts, 'dryRuns'>;
+  readonly #dependencies: Omit<InboxDependencies, 'dryRuns'>;
   readonly #runs = new Map<string, DryRun>();
 
-  constructor(host: NodeActorOptions, parts: Omit<InboxParts, 'dryRuns'>) {
+  constructor(host: NodeActorOptions, dependencies: Omit<InboxDependencies, 'dryRuns'>) {
     this.#host = host;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   receive(message: DryRunMessage, context: NodeContext): void {
@@ -80,15 +84,19 @@ export class DryRuns {
     if (message.step === 'begin') return this.#begin(id, message, context);
     const run = this.#runs.get(id);
     if (run === undefined) return;
-    if (message.step === 'late') return this.#end(run, failed(silence(run)), context);
+    if (message.step === 'late') return this.#end(run, failed(dryRunTimeoutError(run)), context);
     if (!message.outcome.ok) return this.#end(run, message.outcome, context);
     run.examined = message.outcome.value;
     const path = sessionPath(id);
-    const envelope = { from: path, to: path, checkRequest: encodeTerms(run.examined.terms) };
-    context.effect(() => this.#parts.links.send(run.options.to, envelope));
+    const envelope = {
+      from: path,
+      to: path,
+      checkRequest: encodeParameters(run.examined.parameters),
+    };
+    context.effect(() => this.#dependencies.links.send(run.options.to, envelope));
   }
 
-  replied(peer: string, id: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
+  onReply(peer: string, id: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
     const run = this.#runs.get(id);
     if (run?.options.to !== peer || run.examined === null) return;
     const reply = decodeMessage(id, envelope);
@@ -100,11 +108,11 @@ export class DryRuns {
     // connections that carry memory have a problem, such as a firewall that blocks their port.
     const trouble = this.#host.view.problems.get(peer);
     if (trouble !== undefined) return this.#end(run, failed(trouble), context);
-    const remarks = new HeardRemarks(run.examined.terms.launchJson, peer);
-    remarks.hear(envelope);
-    const { refusal, warnings, notes } = remarks;
+    const receivedWarnings = new ReceivedWarnings(run.examined.parameters.launchJson, peer);
+    receivedWarnings.receiveReport(envelope);
+    const { refusal, warnings, notes } = receivedWarnings;
     if (refusal !== null) return this.#end(run, failed(refusal), context);
-    const wouldWait = outcome.value['isFull'] === true || this.#parts.admission.isFull();
+    const wouldWait = outcome.value['isFull'] === true || this.#dependencies.admission.isFull();
     const diskSpace = spaceSchema.safeParse(outcome.value['diskSpace']).data;
     const told = {
       wouldWait,
@@ -112,45 +120,45 @@ export class DryRuns {
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
-    const theirReason = reasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
-    if (theirReason !== null && run.options.hold) {
-      const why = [theirReason, ...notes].join('; ');
-      return this.#end(run, failed(unholdable(run.guestName, why)), context);
+    const destinationReason = reasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
+    if (destinationReason !== null && run.options.hold) {
+      const why = [destinationReason, ...notes].join('; ');
+      return this.#end(run, failed(cannotHoldError(run.guestName, why)), context);
     }
-    const found = this.#found(run, run.examined, theirReason);
+    const found = this.#buildResult(run, run.examined, destinationReason);
     if (found.memory === 'direct')
-      told.warnings.push(...scanWarnings(run.guest, run.examined.terms));
+      told.warnings.push(...scanWarnings(run.guest, run.examined.parameters));
     this.#end(run, succeeded({ ...found, ...told }), context);
   }
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
     const { guestName, done } = command;
     if (this.#host.awaitsLink?.(command.options.to) === true) {
-      const againUs = context.nowUs() + LINK_LOOK_US;
+      const againUs = context.nowUs() + LINK_POLL_US;
       return context.setTimer(`dry-run-${id}`, againUs, { ...command, type: 'dryRun', id });
     }
-    const guest = this.#parts.guests.get(guestName)?.guest;
+    const guest = this.#dependencies.guests.get(guestName)?.guest;
     const refusal = this.#refusal(command);
     if (guest === undefined || refusal !== null) {
-      const error = refusal ?? this.#parts.admission.notManaged(guestName);
+      const error = refusal ?? this.#dependencies.admission.notManaged(guestName);
       return context.effect(() => done(failed(error)));
     }
     const run = { ...command, id, guest, examined: null };
     this.#runs.set(id, run);
     const lateUs = context.nowUs() + ANSWER_WITHIN_US;
     context.setTimer(`dry-run-${id}`, lateUs, { type: 'dryRun', id, step: 'late' });
-    const examined = context.completion<Examined>((outcome) => {
+    const examined = context.completion<SourceCheckResult>((outcome) => {
       return { type: 'dryRun', id, step: 'examined', outcome };
     });
-    context.effect(() => examine(run, this.#host, examined));
+    context.effect(() => checkSourceVm(run, this.#host, examined));
   }
 
   #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
-    if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRuns(this.#host.id);
-    const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
+    if (this.#runs.size >= DRY_RUNS_MAX) return tooManyDryRunsError(this.#host.id);
+    const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#host.ownership.group();
     if (refusal !== null) return refusal;
-    if (leader === null && problem !== null) return noMajority(guestName, problem);
+    if (leader === null && problem !== null) return noQuorumError(guestName, problem);
     return this.#refusalByLog(guestName);
   }
 
@@ -174,21 +182,22 @@ export class DryRuns {
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
 
-  #found(
+  #buildResult(
     run: DryRun,
-    { terms, dirtyBytesPerSec }: Examined,
-    theirReason: string | null,
+    { parameters, dirtyBytesPerSec }: SourceCheckResult,
+    destinationReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view, migrationBandwidth } = this.#host;
     const { to, maxBandwidth = migrationBandwidth } = run.options;
     const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidth.get(to)];
-    const known = rates.flatMap((rate) => (rate ? [rate] : []));
-    const bytesPerSec = known.length === 0 ? null : Math.min(...known);
-    const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = terms;
-    const bytes = bytesOf(terms);
-    const dirtied = evenly(dirtyBytesPerSec ?? 0, memoryBytes);
-    const needsStream = run.guest.memory && terms.allowPostcopy;
-    const memoryReason = run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : theirReason);
+    const knownRates = rates.flatMap((rate) => (rate ? [rate] : []));
+    const bytesPerSec = knownRates.length === 0 ? null : Math.min(...knownRates);
+    const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = parameters;
+    const bytes = bytesOf(parameters);
+    const dirtied = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
+    const needsStream = run.guest.memory && parameters.allowPostcopy;
+    const memoryReason =
+      run.guest.memory?.reason ?? (needsStream ? NEEDS_STREAM : destinationReason);
     return {
       guest,
       from,
@@ -199,7 +208,12 @@ export class DryRuns {
       totalBytes: bytes,
       bytesPerSec,
       dirtyBytesPerSec,
-      totalMs: moveMs({ bytes, bytesPerSec: bytesPerSec ?? 0, dirtied, maxDowntimeMs }),
+      totalMs: estimateMigrationMs({
+        bytes,
+        bytesPerSec: bytesPerSec ?? 0,
+        dirtiedBytesAfter: dirtied,
+        maxDowntimeMs,
+      }),
     };
   }
 
@@ -212,7 +226,7 @@ export class DryRuns {
 
 const NEEDS_STREAM = "post-copy needs QEMU's migration stream";
 
-function scanWarnings(guest: Guest, { maxDowntimeMs }: MigrationTerms): readonly string[] {
+function scanWarnings(guest: Guest, { maxDowntimeMs }: MigrationParameters): readonly string[] {
   const scanMs = guest.lastScanMs?.() ?? 0;
   if (scanMs <= maxDowntimeMs) return [];
   return [
@@ -220,37 +234,39 @@ function scanWarnings(guest: Guest, { maxDowntimeMs }: MigrationTerms): readonly
   ];
 }
 
-function examine(
+function checkSourceVm(
   { id, guest, options }: DryRun,
   host: NodeActorOptions,
-  done: Completion<Examined>,
+  done: Completion<SourceCheckResult>,
 ): void {
   const checkDescribed: Completion<GuestDescription> = (described) => {
     if (!described.ok) return done(described);
-    const terms = termsOf(
+    const parameters = buildMigrationParameters(
       { migrationId: id, transferId: 0, epoch: 0 },
       described.value,
       options,
       host,
     );
-    if (!terms.ok) return done(terms);
-    checkSource(guest, terms.value, (checked) => {
+    if (!parameters.ok) return done(parameters);
+    checkSource(guest, parameters.value, (checked) => {
       if (!checked.ok) return done(checked);
       dirtyRateOf(guest, (dirtyBytesPerSec) =>
-        done(succeeded({ terms: terms.value, dirtyBytesPerSec })),
+        done(succeeded({ parameters: parameters.value, dirtyBytesPerSec })),
       );
     });
   };
-  describeFor(guest, options, host, checkDescribed, () => host.view.flags.isOn('direct-memory'));
+  describeForMigration(guest, options, host, checkDescribed, () =>
+    host.view.flags.isOn('direct-memory'),
+  );
 }
 
-function dirtyRateOf(guest: Guest, then: (bytesPerSec: number | null) => void): void {
+function dirtyRateOf(guest: Guest, onRate: (bytesPerSec: number | null) => void): void {
   if (guest.dirtyRate !== undefined)
-    return guest.dirtyRate((rate) => then(rate.ok ? rate.value : null));
-  guest.workload((report) => then(report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null));
+    return guest.dirtyRate((rate) => onRate(rate.ok ? rate.value : null));
+  guest.workload((report) => onRate(report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null));
 }
 
-function silence({ guestName, options, examined }: DryRun): DwcpError {
+function dryRunTimeoutError({ guestName, options, examined }: DryRun): DwcpError {
   const [who, hint] =
     examined === null
       ? [guestName, 'See the state of the VM with: dwcp vm list']
@@ -265,7 +281,7 @@ function silence({ guestName, options, examined }: DryRun): DwcpError {
   );
 }
 
-export function tooManyDryRuns(host: string): DwcpError {
+export function tooManyDryRunsError(host: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `"${host}" is already checking ${DRY_RUNS_MAX} migrations (migrate --check), which is the most that it checks at once`,

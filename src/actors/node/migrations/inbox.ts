@@ -4,22 +4,22 @@
  */
 
 import type { dwcp } from '#wire';
-import type { Remarks } from '../../../ports/warnings.ts';
-import { notAdmitted } from '../../../protocols/migration/errors.ts';
-import type { MigrationMessage, MigrationTerms } from '../../../protocols/migration/types.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
+import { admissionRefusedError } from '../../../protocols/migration/errors.ts';
+import type { MigrationMessage, MigrationParameters } from '../../../protocols/migration/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { descriptionOf } from '../../migration/terms.ts';
-import { addRemarks, decodeMessage, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
+import { descriptionOf } from '../../migration/parameters.ts';
+import { addWarnings, decodeMessage, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import type { Admission } from './admission.ts';
-import { DRY_RUNS_MAX, type DryRuns, tooManyDryRuns } from './dry-run.ts';
+import { DRY_RUNS_MAX, type DryRuns, tooManyDryRunsError } from './dry-run.ts';
 import type { SessionTable } from './sessions.ts';
 
-export interface InboxParts {
+export interface InboxDependencies {
   readonly guests: GuestTable;
   readonly links: LinkTable;
   readonly sessions: SessionTable;
@@ -32,23 +32,23 @@ export interface IncomingChecked {
   readonly type: 'incomingChecked';
   readonly peer: string;
   readonly id: string;
-  readonly outcome: Outcome<Remarks | null>;
+  readonly outcome: Outcome<MigrationWarnings | null>;
 }
 
 export class NodeInbox {
   readonly #options: NodeActorOptions;
-  readonly #parts: InboxParts;
+  readonly #dependencies: InboxDependencies;
   #checkCount = 0;
 
-  constructor(options: NodeActorOptions, parts: InboxParts) {
+  constructor(options: NodeActorOptions, dependencies: InboxDependencies) {
     this.#options = options;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   route(peer: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
     const migrationId = migrationIdOf(envelope);
     if (migrationId === null) return;
-    const { sessions } = this.#parts;
+    const { sessions } = this.#dependencies;
     const session = sessions.get(migrationId);
     if (session !== undefined) {
       // Only the migration's other host may send messages to its session.
@@ -58,7 +58,8 @@ export class NodeInbox {
     const { prepareRequest, checkRequest, prepareReply } = envelope;
     if (prepareRequest) return this.#prepare(peer, migrationId, prepareRequest, context);
     if (checkRequest) return this.#check(peer, migrationId, checkRequest, context);
-    if (prepareReply) return this.#parts.dryRuns.replied(peer, migrationId, envelope, context);
+    if (prepareReply)
+      return this.#dependencies.dryRuns.onReply(peer, migrationId, envelope, context);
     const { resumedQuery } = envelope;
     if (resumedQuery) return this.#answerQuery(peer, migrationId, resumedQuery, context);
     const { fenced, digestBlock, reattach, regain } = envelope;
@@ -76,7 +77,7 @@ export class NodeInbox {
 
   checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
     this.#checkCount -= 1;
-    const isFull = this.#parts.admission.isFull();
+    const isFull = this.#dependencies.admission.isFull();
     const answer = outcome.ok
       ? succeeded({
           isFull,
@@ -85,18 +86,18 @@ export class NodeInbox {
         })
       : outcome;
     const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
-    if (outcome.ok) addRemarks(envelope, outcome.value);
-    context.effect(() => this.#parts.links.send(peer, envelope));
+    if (outcome.ok) addWarnings(envelope, outcome.value);
+    context.effect(() => this.#dependencies.links.send(peer, envelope));
   }
 
   #check(peer: string, id: string, request: dwcp.IPrepareRequest, context: NodeContext): void {
-    const terms = termsIn(id, request);
-    if (!terms.ok) return this.#refuse(peer, id, terms.error, context);
-    const { guestName, guestKind } = terms.value;
+    const parameters = tryDecodeParameters(id, request);
+    if (!parameters.ok) return this.#refuse(peer, id, parameters.error, context);
+    const { guestName, guestKind } = parameters.value;
     const refusal =
       this.#checkCount < DRY_RUNS_MAX
-        ? this.#parts.admission.refusalOfVm(guestName)
-        : tooManyDryRuns(this.#options.id);
+        ? this.#dependencies.admission.refusalOfVm(guestName)
+        : tooManyDryRunsError(this.#options.id);
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
     const hypervisor = this.#options.hypervisors.get(guestKind);
     if (hypervisor?.checkIncoming === undefined) {
@@ -108,17 +109,21 @@ export class NodeInbox {
       return this.#refuse(peer, id, error, context);
     }
     this.#checkCount += 1;
-    const done = context.completion<Remarks | null>((outcome) => ({
+    const done = context.completion<MigrationWarnings | null>((outcome) => ({
       type: 'incomingChecked',
       peer,
       id,
       outcome: outcome.ok
         ? outcome
-        : failed(notAdmitted(outcome.error, guestName, peer, this.#options.id)),
+        : failed(admissionRefusedError(outcome.error, guestName, peer, this.#options.id)),
     }));
-    const { allowPostcopy } = terms.value;
+    const { allowPostcopy } = parameters.value;
     context.effect(() =>
-      hypervisor.checkIncoming?.(descriptionOf(terms.value, this.#options), done, allowPostcopy),
+      hypervisor.checkIncoming?.(
+        descriptionOf(parameters.value, this.#options),
+        done,
+        allowPostcopy,
+      ),
     );
   }
 
@@ -138,7 +143,7 @@ export class NodeInbox {
       return owner === id && by.type === 'migrated' && by.migrationId === migrationId;
     });
     if (vm === undefined || view.silent.has(vm.vm)) return;
-    const guest = this.#parts.guests.get(vm.vm)?.guest;
+    const guest = this.#dependencies.guests.get(vm.vm)?.guest;
     if (query.postcopy === true && guest?.hasAllMemory !== undefined) {
       // This agent may have restarted since, so only the VM's process knows whether pages are missing.
       const answer = (all: Outcome<boolean>): void =>
@@ -165,13 +170,13 @@ export class NodeInbox {
     request: dwcp.IPrepareRequest,
     context: NodeContext,
   ): void {
-    const decoded = termsIn(migrationId, request);
+    const decoded = tryDecodeParameters(migrationId, request);
     if (!decoded.ok) return this.#refuse(peer, migrationId, decoded.error, context);
-    const terms = decoded.value;
-    const { admission, sessions } = this.#parts;
-    const refusal = admission.refusalToReceive(terms, peer);
+    const parameters = decoded.value;
+    const { admission, sessions } = this.#dependencies;
+    const refusal = admission.refusalToReceive(parameters, peer);
     if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
-    const begin = { type: 'asked', terms } as const;
+    const begin = { type: 'asked', terms: parameters } as const;
     sessions.spawnDestination({ migrationId, from: peer, begin, arrived: null }, context);
   }
 
@@ -187,11 +192,14 @@ export class NodeInbox {
     const envelope = encodeMessage(migrationId, message);
     if (envelope.resumed)
       envelope.resumed.word = this.#options.ownership.runAttestations?.sign(migrationId) ?? null;
-    this.#parts.links.send(peer, envelope);
+    this.#dependencies.links.send(peer, envelope);
   }
 }
 
-function termsIn(id: string, prepareRequest: dwcp.IPrepareRequest): Outcome<MigrationTerms> {
+function tryDecodeParameters(
+  id: string,
+  prepareRequest: dwcp.IPrepareRequest,
+): Outcome<MigrationParameters> {
   const decoded = decodeMessage(id, { prepareRequest });
   if (!decoded.ok) return decoded;
   assert(decoded.value?.type === 'prepareRequest', 'a request decodes as a request');

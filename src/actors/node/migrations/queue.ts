@@ -4,14 +4,14 @@
  * are stored durably and survive an agent restart.
  */
 import type { MigrationPhase } from '../../../api.ts';
-import { notHeld } from '../../../protocols/migration/source/hold.ts';
-import type { Transfers } from '../../../protocols/migration/transfers.ts';
+import { notHeldError } from '../../../protocols/migration/source/hold.ts';
+import type { TransferCounts } from '../../../protocols/migration/transfers.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attemptId } from '../../ids.ts';
 import { encodeWaiting, type WaitingRecord, waitingKey } from '../../migration/records.ts';
 import type { MigrateCommand, NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
-import { type Admission, limitReached, noMajority } from './admission.ts';
+import { type Admission, limitReachedError, noQuorumError } from './admission.ts';
 import { queuedStatus } from './queued-status.ts';
 import type { SessionTable } from './sessions.ts';
 
@@ -54,17 +54,17 @@ interface QueuedMigration {
    */
   isShown: boolean;
   /** When the destination or the quorum became unreachable. */
-  cutAtUs: number | null;
+  unreachableSinceUs: number | null;
   /**
    * The migration was requested before the node had connected to the destination for the first
    * time.
    */
   isEarly: boolean;
   /** What the migration needs of its link, if that is why it had to wait. */
-  transfers?: Transfers;
+  transfers?: TransferCounts;
 }
 
-export interface MigrationQueueParts {
+export interface MigrationQueueDependencies {
   readonly options: NodeActorOptions;
   readonly startedAtUs: number;
   readonly admission: Admission;
@@ -78,34 +78,35 @@ export interface MigrationQueueParts {
 }
 
 export class MigrationQueue {
-  readonly #parts: MigrationQueueParts;
-  readonly #moves = new Map<string, QueuedMigration>();
+  readonly #dependencies: MigrationQueueDependencies;
+  readonly #migrations = new Map<string, QueuedMigration>();
   /** Destinations that are at their migration limit, each with the time to ask it again. */
-  readonly #full = new Map<string, number>();
+  readonly #fullDestinations = new Map<string, number>();
   #nextPlace = 0;
 
-  constructor(parts: MigrationQueueParts) {
-    this.#parts = parts;
+  constructor(dependencies: MigrationQueueDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Begins the migration, queues it, or fails `command.done` with the reason. */
   take(command: MigrateCommand, context: NodeContext): void {
     const { migrationId, guestName, options } = command;
-    const unfit = this.#parts.admission.refusalToSend(guestName, options.to);
+    const unfit = this.#dependencies.admission.refusalToSend(guestName, options.to);
     const isOpening =
-      this.#parts.options.awaitsLink?.(options.to) && unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
+      this.#dependencies.options.awaitsLink?.(options.to) &&
+      unfit?.code === 'ERR_DWCP_PEER_UNREACHABLE';
     const isEarly = !isOpening && unfit !== null && this.#isEarly(command, unfit, context);
     const refusal = (isOpening || isEarly ? null : unfit) ?? this.#asQueued(command);
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
-    const move = this.#add(command);
-    move.isEarly = isEarly;
+    const migration = this.#add(command);
+    migration.isEarly = isEarly;
     this.advance(context);
-    if (move.stage !== 'waiting') return;
+    if (migration.stage !== 'waiting') return;
     const isFull = this.#waiting().length > WAITING_MAX;
-    if (command.mayWait === true && !isFull) return this.#wait(move, context);
-    this.#moves.delete(migrationId);
-    const { id, maxConcurrentMigrations } = this.#parts.options;
-    const error = isFull ? queueFull(id) : limitReached(id, maxConcurrentMigrations);
+    if (command.mayWait === true && !isFull) return this.#wait(migration, context);
+    this.#migrations.delete(migrationId);
+    const { id, maxConcurrentMigrations } = this.#dependencies.options;
+    const error = isFull ? queueFullError(id) : limitReachedError(id, maxConcurrentMigrations);
     context.effect(() => command.done(failed(error)));
   }
 
@@ -117,15 +118,15 @@ export class MigrationQueue {
     for (const { place, attempt, ...wish } of inOrder) {
       this.#nextPlace = place;
       // The migration had already begun, and the agent died before removing this record.
-      if (this.#parts.sessions.ofMove(wish.migrationId) !== undefined) {
-        const { storage } = this.#parts.options;
+      if (this.#dependencies.sessions.findByMigrationId(wish.migrationId) !== undefined) {
+        const { storage } = this.#dependencies.options;
         context.effect(() => storage.remove(waitingKey(wish.migrationId), () => {}));
         continue;
       }
-      const move = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
-      move.attempt = attempt;
-      this.#parts.options.view.inherited.add(wish.migrationId);
-      this.#show(move, 'preflight', null, context);
+      const migration = this.#add({ type: 'migrate', ...wish, mayWait: true, done: () => {} });
+      migration.attempt = attempt;
+      this.#dependencies.options.view.inherited.add(wish.migrationId);
+      this.#show(migration, 'preflight', null, context);
     }
   }
 
@@ -133,24 +134,24 @@ export class MigrationQueue {
   advance(context: NodeContext): void {
     // Small migrations must not overtake a large one for ever.
     const fullLinks = new Set<string>();
-    for (const move of this.#waiting()) {
-      const { migrationId, guestName, options } = move.command;
-      const { isUnsettled, begin } = this.#parts;
-      const refusal = this.#refusal(move);
-      if (refusal !== null && !this.#mayPass(refusal, move, context)) {
+    for (const migration of this.#waiting()) {
+      const { migrationId, guestName, options } = migration.command;
+      const { isUnsettled, begin } = this.#dependencies;
+      const refusal = this.#refusal(migration);
+      if (refusal !== null && !this.#mayPass(refusal, migration, context)) {
         this.settle(migrationId, refusal, context);
       }
       if (refusal !== null) continue;
-      move.cutAtUs = null;
-      move.isEarly = false;
-      if (this.#isLinkFull(move)) fullLinks.add(options.to);
-      if (fullLinks.has(options.to) && move.command.mayWait === true) continue;
-      if (!this.#isRoom(options.to, context) || isUnsettled(guestName)) continue;
-      if (this.#full.has(options.to)) this.#askLater(options.to, context);
-      move.stage = 'running';
-      this.#parts.sessions.expect(migrationId);
-      this.#forget(move, context);
-      begin(move.command, context);
+      migration.unreachableSinceUs = null;
+      migration.isEarly = false;
+      if (this.#isLinkFull(migration)) fullLinks.add(options.to);
+      if (fullLinks.has(options.to) && migration.command.mayWait === true) continue;
+      if (!this.#hasCapacityFor(options.to, context) || isUnsettled(guestName)) continue;
+      if (this.#fullDestinations.has(options.to)) this.#scheduleRetry(options.to, context);
+      migration.stage = 'running';
+      this.#dependencies.sessions.expect(migrationId);
+      this.#forget(migration, context);
+      begin(migration.command, context);
     }
   }
 
@@ -158,32 +159,37 @@ export class MigrationQueue {
    * Returns the request of a migration that has begun, and the id of its current attempt. Returns
    * null if the migration was cancelled meanwhile.
    */
-  begun(migrationId: string): { readonly command: MigrateCommand; readonly id: string } | null {
-    const move = this.#moves.get(migrationId);
-    return move ? { command: move.command, id: attemptId(migrationId, move.attempt) } : null;
+  activeAttempt(
+    migrationId: string,
+  ): { readonly command: MigrateCommand; readonly id: string } | null {
+    const migration = this.#migrations.get(migrationId);
+    return migration
+      ? { command: migration.command, id: attemptId(migrationId, migration.attempt) }
+      : null;
   }
 
   /**
    * Puts a migration that has begun back in its place, if its link lacks these transfers. How many
    * it needs is known only once the VM has been described.
    */
-  waitsForLink(migrationId: string, transfers: Transfers, context: NodeContext): boolean {
-    const move = this.#moves.get(migrationId);
-    if (move?.command.mayWait !== true || !this.#isLinkFull({ ...move, transfers })) return false;
-    move.stage = 'waiting';
-    move.transfers = transfers;
-    this.#parts.sessions.expectNoMore(migrationId);
-    this.#wait(move, context);
+  waitsForLink(migrationId: string, transfers: TransferCounts, context: NodeContext): boolean {
+    const migration = this.#migrations.get(migrationId);
+    if (migration?.command.mayWait !== true || !this.#isLinkFull({ ...migration, transfers }))
+      return false;
+    migration.stage = 'waiting';
+    migration.transfers = transfers;
+    this.#dependencies.sessions.stopExpecting(migrationId);
+    this.#wait(migration, context);
     this.advance(context);
     return true;
   }
 
   /** Records that the destination was busy. Returns true if the migration will be retried. */
   refused(migrationId: string): boolean {
-    const move = this.#moves.get(migrationId);
-    if (move?.command.mayWait !== true) return false;
-    move.stage = 'refused';
-    move.attempt += 1;
+    const migration = this.#migrations.get(migrationId);
+    if (migration?.command.mayWait !== true) return false;
+    migration.stage = 'refused';
+    migration.attempt += 1;
     return true;
   }
 
@@ -192,17 +198,17 @@ export class MigrationQueue {
    * in the queue because its destination was busy.
    */
   sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
-    const move = this.#moves.get(migrationId);
-    if (move?.stage === 'refused') {
-      move.stage = 'waiting';
-      this.#askLater(move.command.options.to, context);
-      this.#wait(move, context);
+    const migration = this.#migrations.get(migrationId);
+    if (migration?.stage === 'refused') {
+      migration.stage = 'waiting';
+      this.#scheduleRetry(migration.command.options.to, context);
+      this.#wait(migration, context);
     } else {
-      this.#moves.delete(migrationId);
-      if (peer !== null) this.#full.delete(peer);
+      this.#migrations.delete(migrationId);
+      if (peer !== null) this.#fullDestinations.delete(peer);
     }
     this.advance(context);
-    return move?.stage === 'waiting';
+    return migration?.stage === 'waiting';
   }
 
   /**
@@ -210,12 +216,13 @@ export class MigrationQueue {
    * and so must be cancelled through its own actor.
    */
   cancel(migrationId: string, context: NodeContext): boolean {
-    const move = this.#moves.get(migrationId);
-    const isRunning = move?.stage === 'running' && this.#parts.sessions.ofMove(migrationId);
-    if (move === undefined || isRunning) return false;
+    const migration = this.#migrations.get(migrationId);
+    const isRunning =
+      migration?.stage === 'running' && this.#dependencies.sessions.findByMigrationId(migrationId);
+    if (migration === undefined || isRunning) return false;
     const error = new DwcpError(
       'ERR_DWCP_CANCELLED',
-      `the migration of "${move.command.guestName}" was cancelled before it began`,
+      `the migration of "${migration.command.guestName}" was cancelled before it began`,
       { hint: 'The VM was not touched. Migrate it again if it should still move.' },
     );
     this.settle(migrationId, error, context);
@@ -224,23 +231,27 @@ export class MigrationQueue {
 
   /** Sets the bandwidth limit for attempts to come. Returns false if a session must apply it too. */
   limit(migrationId: string, maxBandwidth: number, context: NodeContext): boolean {
-    const move = this.#moves.get(migrationId);
-    if (move === undefined) return false;
+    const migration = this.#migrations.get(migrationId);
+    if (migration === undefined) return false;
     // A running attempt returns to the queue if its destination is busy, and must keep the limit.
-    move.command = { ...move.command, options: { ...move.command.options, maxBandwidth } };
-    if (move.stage !== 'waiting') return this.#parts.sessions.ofMove(migrationId) === undefined;
-    this.#store(move, context);
+    migration.command = {
+      ...migration.command,
+      options: { ...migration.command.options, maxBandwidth },
+    };
+    if (migration.stage !== 'waiting')
+      return this.#dependencies.sessions.findByMigrationId(migrationId) === undefined;
+    this.#store(migration, context);
     return true;
   }
 
   /** Lets a held migration that has not begun run like any other. Null if it is not queued. */
   cutover(migrationId: string, context: NodeContext): Outcome<void> | null {
-    const move = this.#moves.get(migrationId);
-    if (move === undefined) return null;
-    const { hold, cutoverAt: _, ...options } = move.command.options;
-    if (hold !== true) return failed(notHeld(migrationId));
-    move.command = { ...move.command, options };
-    if (move.stage === 'waiting') this.#wait(move, context);
+    const migration = this.#migrations.get(migrationId);
+    if (migration === undefined) return null;
+    const { hold, cutoverAt: _, ...options } = migration.command.options;
+    if (hold !== true) return failed(notHeldError(migrationId));
+    migration.command = { ...migration.command, options };
+    if (migration.stage === 'waiting') this.#wait(migration, context);
     return succeeded(undefined);
   }
 
@@ -248,41 +259,43 @@ export class MigrationQueue {
    * Removes a migration from the queue and fails it with `error`. It must have no session actor.
    */
   settle(migrationId: string, error: DwcpError, context: NodeContext): void {
-    const move = this.#moves.get(migrationId);
-    if (move === undefined) return;
-    this.#moves.delete(migrationId);
-    this.#parts.sessions.expectNoMore(migrationId);
+    const migration = this.#migrations.get(migrationId);
+    if (migration === undefined) return;
+    this.#migrations.delete(migrationId);
+    this.#dependencies.sessions.stopExpecting(migrationId);
     const phase = error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
-    if (move.isShown) this.#show(move, phase, error, context);
-    this.#forget(move, context);
-    context.effect(() => move.command.done(failed(error)));
+    if (migration.isShown) this.#show(migration, phase, error, context);
+    this.#forget(migration, context);
+    context.effect(() => migration.command.done(failed(error)));
   }
 
   #add(command: MigrateCommand): QueuedMigration {
     const place = this.#nextPlace;
     this.#nextPlace += 1;
-    const move: QueuedMigration = {
+    const migration: QueuedMigration = {
       command,
       stage: 'waiting',
       place,
       attempt: 1,
       isShown: false,
-      cutAtUs: null,
+      unreachableSinceUs: null,
       isEarly: false,
     };
-    this.#moves.set(command.migrationId, move);
-    return move;
+    this.#migrations.set(command.migrationId, migration);
+    return migration;
   }
 
   #waiting(): readonly QueuedMigration[] {
-    return [...this.#moves.values()].filter(({ stage }) => stage === 'waiting');
+    return [...this.#migrations.values()].filter(({ stage }) => stage === 'waiting');
   }
 
   /** Returns an error if the VM already has a migration in the queue, and null otherwise. */
   #asQueued({ guestName, mayWait }: MigrateCommand): DwcpError | null {
-    const earlier = [...this.#moves.values()].find((move) => move.command.guestName === guestName);
-    if (earlier === undefined) return null;
-    const what = `"${guestName}" is already in migration ${earlier.command.migrationId}`;
+    const existingMigration = [...this.#migrations.values()].find(
+      (migration) => migration.command.guestName === guestName,
+    );
+    if (existingMigration === undefined) return null;
+    const what = `"${guestName}" is already in migration ${existingMigration.command.migrationId}`;
     const hint = 'See what it waits for with: dwcp migrations';
     return new DwcpError(mayWait ? 'ERR_DWCP_GUEST_STATE' : 'ERR_DWCP_LIMIT', what, { hint });
   }
@@ -293,40 +306,45 @@ export class MigrationQueue {
    */
   #refusal({ command, isShown }: QueuedMigration): DwcpError | null {
     const { guestName, options } = command;
-    const refusal = this.#parts.admission.refusalToSend(guestName, options.to);
-    const { leader, problem } = this.#parts.options.ownership.group();
+    const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
+    const { leader, problem } = this.#dependencies.options.ownership.group();
     if (refusal !== null || leader !== null || !isShown) return refusal;
-    return noMajority(guestName, problem ?? 'the cluster has no leader');
+    return noQuorumError(guestName, problem ?? 'the cluster has no leader');
   }
 
-  #isRoom(to: string, context: NodeContext): boolean {
-    return context.nowUs() >= (this.#full.get(to) ?? 0) && !this.#parts.admission.isFull();
+  #hasCapacityFor(to: string, context: NodeContext): boolean {
+    return (
+      context.nowUs() >= (this.#fullDestinations.get(to) ?? 0) &&
+      !this.#dependencies.admission.isFull()
+    );
   }
 
   #isLinkFull({ command, transfers }: QueuedMigration): boolean {
     return (
-      transfers !== undefined && this.#parts.sessions.isLinkFull(command.options.to, transfers)
+      transfers !== undefined &&
+      this.#dependencies.sessions.isLinkFull(command.options.to, transfers)
     );
   }
 
-  #askLater(to: string, context: NodeContext): void {
-    const waitUs = this.#parts.options.id < to ? RETRY_US : RETRY_OTHER_US;
-    this.#full.set(to, context.nowUs() + waitUs);
+  #scheduleRetry(to: string, context: NodeContext): void {
+    const waitUs = this.#dependencies.options.id < to ? RETRY_US : RETRY_OTHER_US;
+    this.#fullDestinations.set(to, context.nowUs() + waitUs);
   }
 
   /**
    * Whether a queued migration should keep waiting despite this error, because the cause may be
    * temporary. It waits out any link outage that a running migration would survive.
    */
-  #mayPass({ code }: DwcpError, move: QueuedMigration, context: NodeContext): boolean {
-    const { view, resumeGraceMs } = this.#parts.options;
+  #mayPass({ code }: DwcpError, migration: QueuedMigration, context: NodeContext): boolean {
+    const { view, resumeGraceMs } = this.#dependencies.options;
     // The VM is in another migration, or does not respond yet.
-    if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(move.command.guestName)) return true;
+    if (code === 'ERR_DWCP_GUEST_STATE' || view.silent.has(migration.command.guestName))
+      return true;
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
-    if (move.isEarly) return this.#isStarting(context);
-    move.cutAtUs ??= context.nowUs();
+    if (migration.isEarly) return this.#isStarting(context);
+    migration.unreachableSinceUs ??= context.nowUs();
     const timeoutMs = Math.max(CUT_MS_MIN, resumeGraceMs);
-    return context.nowUs() - move.cutAtUs < timeoutMs * 1000;
+    return context.nowUs() - migration.unreachableSinceUs < timeoutMs * 1000;
   }
 
   #isEarly(
@@ -334,7 +352,7 @@ export class MigrationQueue {
     { code }: DwcpError,
     context: NodeContext,
   ): boolean {
-    const { id, view, ownership } = this.#parts.options;
+    const { id, view, ownership } = this.#dependencies.options;
     const isOtherVoter = to !== id && ownership.group().voters.includes(to);
     const isOfGroup =
       code === 'ERR_DWCP_NO_QUORUM' || (code === 'ERR_DWCP_PEER_UNREACHABLE' && isOtherVoter);
@@ -342,16 +360,16 @@ export class MigrationQueue {
   }
 
   #isStarting(context: NodeContext): boolean {
-    return context.nowUs() < this.#parts.startedAtUs + STARTING_US;
+    return context.nowUs() < this.#dependencies.startedAtUs + STARTING_US;
   }
 
-  #wait(move: QueuedMigration, context: NodeContext): void {
-    this.#show(move, 'preflight', null, context);
-    this.#store(move, context);
+  #wait(migration: QueuedMigration, context: NodeContext): void {
+    this.#show(migration, 'preflight', null, context);
+    this.#store(migration, context);
   }
 
   #store({ command, place, attempt }: QueuedMigration, context: NodeContext): void {
-    const { options } = this.#parts;
+    const { options } = this.#dependencies;
     const record = encodeWaiting({ ...command, place, attempt });
     context.effect(() => {
       options.storage.put(waitingKey(command.migrationId), record, (stored) => {
@@ -362,32 +380,32 @@ export class MigrationQueue {
 
   #forget({ isShown, command }: QueuedMigration, context: NodeContext): void {
     if (!isShown) return;
-    const { storage } = this.#parts.options;
+    const { storage } = this.#dependencies.options;
     context.effect(() => storage.remove(waitingKey(command.migrationId), () => {}));
   }
 
   #show(
-    move: QueuedMigration,
+    migration: QueuedMigration,
     phase: MigrationPhase,
     error: DwcpError | null,
     context: NodeContext,
   ): void {
-    move.isShown = true;
-    const { id: from, view } = this.#parts.options;
-    const { to } = move.command.options;
-    const busy = this.#full.has(to) ? to : from;
+    migration.isShown = true;
+    const { id: from, view } = this.#dependencies.options;
+    const { to } = migration.command.options;
+    const busy = this.#fullDestinations.has(to) ? to : from;
     const isBehindDisks = this.#waiting().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
     const limit = isBehindDisks
       ? `the link to "${to}" carries as many disks as it can`
       : `"${busy}" is at its limit of concurrent migrations`;
-    const status = queuedStatus(move.command, { from, phase, limit, error }, view);
+    const status = queuedStatus(migration.command, { from, phase, limit, error }, view);
     context.effect(() => view.publish(status));
   }
 }
 
-function queueFull(id: string): DwcpError {
+function queueFullError(id: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_LIMIT',
     `${WAITING_MAX} migrations are already queued on "${id}"`,

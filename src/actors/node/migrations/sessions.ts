@@ -6,19 +6,19 @@
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
 import type { Guest, GuestState, Hypervisor } from '../../../ports/hypervisor.ts';
-import { nameOf } from '../../../protocols/migration/destination.ts';
+import { vmNameAndEpoch } from '../../../protocols/migration/destination.ts';
 import {
+  countTransfers,
   fitOnOneLink,
-  type Transfers,
-  transfersOf,
+  type TransferCounts,
 } from '../../../protocols/migration/transfers.ts';
-import { heldTransfers } from '../../../protocols/migration/unholdable.ts';
+import { heldTransferCount } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopy } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
 import { refuseRequests } from '../../host/unread.ts';
-import { askedId } from '../../ids.ts';
-import { differenceIn } from '../../migration/comparison.ts';
+import { migrationIdOfAttempt } from '../../ids.ts';
+import { mismatchErrorOf } from '../../migration/comparison.ts';
 import { type DestinationMessage, DestinationSession } from '../../migration/destination.ts';
 import type {
   DestinationSessionOptions,
@@ -26,10 +26,10 @@ import type {
 } from '../../migration/destination-options.ts';
 import type { HoldStage } from '../../migration/hold.ts';
 import {
-  type LinkNews,
-  migrationEnded,
+  migrationEndedError,
   type SessionCommand,
-  type SessionParts,
+  type SessionDependencies,
+  type SessionLinkEvent,
   type SessionStatus,
 } from '../../migration/shell.ts';
 import { type SourceMessage, SourceSession } from '../../migration/source.ts';
@@ -60,7 +60,7 @@ export interface Session {
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HoldStage | null;
   readonly heldTransfers?: number;
-  readonly transfers: Transfers;
+  readonly transfers: TransferCounts;
 }
 
 interface SessionState<M> {
@@ -109,7 +109,7 @@ export class SessionTable {
    * Whether a migration that needs these transfers has to wait for others on the link to `peer`.
    * It never waits for holds alone, which may last for hours, or wait for it in turn.
    */
-  isLinkFull(peer: string, needed: Transfers): boolean {
+  isLinkFull(peer: string, needed: TransferCounts): boolean {
     const onLink = [...this.#sessions.values()].filter((each) => each.peer === peer);
     if (onLink.every((each) => this.#isIdle(each))) return false;
     return !fitOnOneLink([needed, ...onLink.map(({ transfers }) => transfers)]);
@@ -127,7 +127,7 @@ export class SessionTable {
     this.#expected.add(migrationId);
   }
 
-  expectNoMore(migrationId: string): void {
+  stopExpecting(migrationId: string): void {
     this.#expected.delete(migrationId);
   }
 
@@ -139,8 +139,10 @@ export class SessionTable {
    * Finds a migration's session by the id that the user sees. Each retry has its own id, with a
    * suffix such as `.2` that is ignored here.
    */
-  ofMove(migrationId: string): Session | undefined {
-    return [...this.#sessions.values()].find((each) => askedId(each.migrationId) === migrationId);
+  findByMigrationId(migrationId: string): Session | undefined {
+    return [...this.#sessions.values()].find(
+      (each) => migrationIdOfAttempt(each.migrationId) === migrationId,
+    );
   }
 
   /** Whether a destination session exists for this guest. */
@@ -157,28 +159,28 @@ export class SessionTable {
   }
 
   /** Passes a link event to every session with that peer. */
-  tellPeers(peer: string, news: LinkNews): void {
+  tellPeers(peer: string, event: SessionLinkEvent): void {
     for (const session of this.#sessions.values()) {
-      if (session.peer === peer) session.ref.tell({ type: 'news', news });
+      if (session.peer === peer) session.ref.tell({ type: 'news', event });
     }
   }
 
   /** Passes a VM's newly applied ownership state to every session of that VM. */
-  tellAbout(guestName: string, command: SessionCommand & { type: 'applied' }): void {
+  tellSessionsOfVm(guestName: string, command: SessionCommand & { type: 'applied' }): void {
     for (const session of this.#sessions.values()) {
       if (session.guestName === guestName) session.ref.tell(command);
     }
   }
 
   tell(migrationId: string, envelope: dwcp.IEnvelope): void {
-    const news: LinkNews = { type: 'envelope', envelope };
-    this.#sessions.get(migrationId)?.ref.tell({ type: 'news', news });
+    const event: SessionLinkEvent = { type: 'envelope', envelope };
+    this.#sessions.get(migrationId)?.ref.tell({ type: 'news', event });
   }
 
   spawnSource(spec: SourceSpec, context: NodeContext, done: Session['done'] = null): void {
     const { migrationId, guestName } = spec.terms;
-    this.expectNoMore(askedId(migrationId));
-    if (spec.isResumed) this.#options.view.inherited.add(askedId(migrationId));
+    this.stopExpecting(migrationIdOfAttempt(migrationId));
+    if (spec.isResumed) this.#options.view.inherited.add(migrationIdOfAttempt(migrationId));
     const managed = this.#guests.get(guestName);
     if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
     const { id } = this.#options;
@@ -186,13 +188,13 @@ export class SessionTable {
       ...spec,
       from: id,
       link: this.#links.get(spec.to),
-      maxBandwidth: () => this.#limitTo(spec.to),
+      maxBandwidth: () => this.#bandwidthLimitTo(spec.to),
       wallMs: this.#options.wallMs,
       hasSuccessor: () => {
         const now = this.#guests.get(guestName)?.guest ?? spec.guest;
         return now !== spec.guest || this.isReceiving(guestName);
       },
-      ...this.#parts(migrationId, guestName, context),
+      ...this.#sessionDependencies(migrationId, guestName, context),
       publish: (status) => this.#publish(status, spec.to),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
     };
@@ -211,8 +213,8 @@ export class SessionTable {
       isResumed: spec.isResumed ?? false,
       copy: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
-      heldTransfers: heldTransfers(spec.terms),
-      transfers: transfersOf(spec.terms, 'source'),
+      heldTransfers: heldTransferCount(spec.terms),
+      transfers: countTransfers(spec.terms, 'source'),
       done,
     });
   }
@@ -221,7 +223,7 @@ export class SessionTable {
     const { migrationId, from, begin } = spec;
     const { id, hypervisors } = this.#options;
     const kind = begin.type === 'asked' ? begin.terms.guestKind : begin.record.reference.kind;
-    const { guestName } = nameOf(begin);
+    const { guestName } = vmNameAndEpoch(begin);
     const hypervisor: Hypervisor | null = hypervisors.get(kind) ?? null;
     const received = context.completion<{ guest: Guest; epoch: number; state: GuestState }>(
       (outcome) =>
@@ -235,7 +237,7 @@ export class SessionTable {
       hypervisor,
       preparations: () => this.#options.view.preparations,
       link: this.#links.get(from),
-      ...this.#parts(migrationId, guestName, context),
+      ...this.#sessionDependencies(migrationId, guestName, context),
       publish: (status) => this.#publish(status, null),
       received: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
       finished: context.completion((outcome) => ({
@@ -256,7 +258,7 @@ export class SessionTable {
       guestName,
       ref,
       isResumed: false,
-      transfers: transfersOf(termsIn(begin), 'destination'),
+      transfers: countTransfers(initialParameters(begin), 'destination'),
       done: null,
     });
   }
@@ -272,15 +274,16 @@ export class SessionTable {
     const { result, receipt, isPeerFull } = outcome.value;
     const managed = this.#guests.get(session.guestName);
     if (managed?.migrationId === migrationId) {
-      if (result.type === 'stayed') this.#guests.stayed(session.guestName, context);
+      if (result.type === 'stayed') this.#guests.onMigrationFailed(session.guestName, context);
       else this.#guests.forget(session.guestName);
     }
-    const difference = receipt && differenceIn(receipt);
+    const difference = receipt && mismatchErrorOf(receipt);
     if (difference) context.effect(() => reportFault(this.#options, difference));
     const { done } = session;
     if (done === null || isPeerFull) return;
     context.effect(() => {
-      if (receipt !== null) done(succeeded({ ...receipt, migrationId: askedId(migrationId) }));
+      if (receipt !== null)
+        done(succeeded({ ...receipt, migrationId: migrationIdOfAttempt(migrationId) }));
       else if (result.type !== 'moved') done(failed(result.error));
     });
   }
@@ -303,7 +306,7 @@ export class SessionTable {
         return session;
       },
       onStop: (session) => session.stopped(),
-      onUnread: refuseRequests(() => migrationEnded(askedId(migrationId))),
+      onUnread: refuseRequests(() => migrationEndedError(migrationIdOfAttempt(migrationId))),
     });
     context.watch(ref, () => ({ type: 'sessionEnded', migrationId }));
     return ref;
@@ -315,30 +318,34 @@ export class SessionTable {
    */
   #publish(status: SessionStatus, to: string | null): void {
     const { view } = this.#options;
-    const maxBandwidth = to === null ? 0 : this.#limitTo(to);
-    const migrationId = askedId(status.migrationId);
+    const maxBandwidth = to === null ? 0 : this.#bandwidthLimitTo(to);
+    const migrationId = migrationIdOfAttempt(status.migrationId);
     const receipt = status.receipt && { ...status.receipt, migrationId };
     view.publish({ ...status, migrationId, receipt, maxBandwidth, isWaiting: false });
   }
 
-  #limitTo(peer: string): number {
+  #bandwidthLimitTo(peer: string): number {
     return this.#options.view.bandwidth.get(peer) ?? 0;
   }
 
-  #parts(migrationId: string, vm: string, { self }: NodeContext): SessionParts {
+  #sessionDependencies(
+    migrationId: string,
+    vm: string,
+    { self }: NodeContext,
+  ): SessionDependencies {
     const { storage, ownership, volumes, log } = this.#options;
     return {
       volumes,
       storage,
       ownership,
-      insist: (command) => void self.tell({ type: 'insist', command }),
+      proposeUntilApplied: (command) => void self.tell({ type: 'insist', command }),
       log: (what, reason) => log({ vm, migrationId, what }, reason),
     };
   }
 }
 
 /** A migration that was recovered after its switchover has no terms, and copies no more disks. */
-function termsIn(begin: DestinationSpec['begin']): Parameters<typeof transfersOf>[0] {
+function initialParameters(begin: DestinationSpec['begin']): Parameters<typeof countTransfers>[0] {
   if (begin.type === 'asked') return begin.terms;
   return 'terms' in begin.record ? begin.record.terms : {};
 }

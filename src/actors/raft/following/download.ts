@@ -1,6 +1,6 @@
 /** A snapshot that a non-voting follower is receiving. */
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
-import { type Hashed, hashParts } from '../../../protocols/consensus/hashing.ts';
+import { type HashedData, hashParts } from '../../../protocols/consensus/hashing.ts';
 import type { Snapshot } from '../../../protocols/raft/types.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ReplicaMessage } from '../messages.ts';
@@ -9,7 +9,7 @@ export class SnapshotDownload {
   readonly snapshot: Snapshot;
   readonly #data: Uint8Array;
   bytes = 0;
-  hashed: Hashed | null = null;
+  hashed: HashedData | null = null;
   #isHashing = false;
 
   constructor(snapshot: Snapshot) {

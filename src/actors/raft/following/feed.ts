@@ -4,13 +4,13 @@
  */
 import type { dwcp } from '#wire';
 import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
-import { type Hashed, joinAndHash } from '../../../protocols/consensus/hashing.ts';
+import { type HashedData, joinAndHash } from '../../../protocols/consensus/hashing.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
 import type { Entry } from '../../../protocols/raft/types.ts';
 import { entryToWire, replicaPath } from '../wire.ts';
 
-const KEPT_ENTRIES_MAX = 4096;
-const KEPT_BYTES_MAX = 4 << 20;
+const BUFFERED_ENTRIES_MAX = 4096;
+const BUFFERED_BYTES_MAX = 4 << 20;
 /** The most unacknowledged bytes in flight to one follower. */
 const WINDOW_BYTES = 1 << 20;
 const MESSAGE_BYTES = 128 << 10;
@@ -32,30 +32,30 @@ export interface FeedOptions {
 }
 
 interface Follower {
-  heardUs: number;
+  lastContactUs: number;
   appliedIndex: number;
   sentIndex: number;
 }
 
-interface Kept {
+interface BufferedEntry {
   readonly entry: Entry;
   readonly bytes: number;
 }
 
-interface State extends Hashed {
+interface State extends HashedData {
   readonly index: number;
 }
 
 export class ReplicaFeed {
   readonly #options: FeedOptions;
   readonly #followers = new Map<string, Follower>();
-  #kept: Kept[] = [];
-  #keptBytes = 0;
+  #buffer: BufferedEntry[] = [];
+  #bufferedBytes = 0;
   /** The index of the newest entry that was committed here. */
   #lastIndex: number;
   #state: State | null = null;
   #isEncoding = false;
-  #hasNews = false;
+  #hasNewEntries = false;
 
   constructor(options: FeedOptions, appliedIndex: number) {
     this.#options = options;
@@ -63,8 +63,8 @@ export class ReplicaFeed {
   }
 
   /** Entries were committed since the last {@link flush}, and there is at least one follower. */
-  get hasNews(): boolean {
-    return this.#hasNews && this.#followers.size > 0;
+  get hasNewEntries(): boolean {
+    return this.#hasNewEntries && this.#followers.size > 0;
   }
 
   /**
@@ -75,30 +75,31 @@ export class ReplicaFeed {
     const last = entries.at(-1);
     if (last === undefined) return;
     if (this.#followers.size === 0) return this.restored(last.index);
-    this.#hasNews = true;
+    this.#hasNewEntries = true;
     this.#lastIndex = last.index;
     for (const entry of entries) {
       const bytes = entryBytes(entry);
-      this.#kept.push({ entry, bytes });
-      this.#keptBytes += bytes;
+      this.#buffer.push({ entry, bytes });
+      this.#bufferedBytes += bytes;
     }
-    const isFull = this.#kept.length > KEPT_ENTRIES_MAX || this.#keptBytes > KEPT_BYTES_MAX;
+    const isFull =
+      this.#buffer.length > BUFFERED_ENTRIES_MAX || this.#bufferedBytes > BUFFERED_BYTES_MAX;
     if (isFull) this.#dropHalf();
   }
 
   #dropHalf(): void {
-    const gone = this.#kept.splice(0, this.#kept.length >> 1);
-    for (const { bytes } of gone) this.#keptBytes -= bytes;
+    const evicted = this.#buffer.splice(0, this.#buffer.length >> 1);
+    for (const { bytes } of evicted) this.#bufferedBytes -= bytes;
   }
 
   /** Drops the buffered entries, because a snapshot has advanced the state to `index`. */
   restored(index: number): void {
-    this.#kept = [];
-    this.#keptBytes = 0;
+    this.#buffer = [];
+    this.#bufferedBytes = 0;
     this.#lastIndex = index;
   }
 
-  asked(peer: string, request: dwcp.IRaftFollow, nowUs: number): void {
+  onFollowRequest(peer: string, request: dwcp.IRaftFollow, nowUs: number): void {
     this.#forgetSilent(nowUs);
     const before = this.#followers.get(peer);
     if (before === undefined && this.#followers.size >= FOLLOWERS_MAX) return;
@@ -106,17 +107,17 @@ export class ReplicaFeed {
     // No progress since the follower's last request, so assume that the sent entries were lost.
     const isStuck = before === undefined || before.appliedIndex === appliedIndex;
     const sentIndex = isStuck ? appliedIndex : Math.max(before.sentIndex, appliedIndex);
-    const follower = { heardUs: nowUs, appliedIndex, sentIndex };
+    const follower = { lastContactUs: nowUs, appliedIndex, sentIndex };
     this.#followers.set(peer, follower);
-    if (!request.group) this.#say(peer, { founders: [...this.#options.members] });
-    else if (!this.#holdsAfter(appliedIndex)) this.#sendState(peer, request);
-    else if (!this.#feed(peer, follower)) this.#say(peer, {});
+    if (!request.group) this.#send(peer, { founders: [...this.#options.members] });
+    else if (!this.#hasEntriesAfter(appliedIndex)) this.#sendState(peer, request);
+    else if (!this.#feed(peer, follower)) this.#send(peer, {});
   }
 
   flush(): void {
-    this.#hasNews = false;
+    this.#hasNewEntries = false;
     for (const [peer, follower] of this.#followers) {
-      if (this.#holdsAfter(follower.sentIndex)) this.#feed(peer, follower);
+      if (this.#hasEntriesAfter(follower.sentIndex)) this.#feed(peer, follower);
       // The entries that this follower needs are no longer buffered. Skip them; its next request
       // gets a snapshot.
       else follower.sentIndex = this.#lastIndex;
@@ -127,47 +128,47 @@ export class ReplicaFeed {
    * Whether a follower at `index` can be served from the buffer, without a snapshot. This is also
    * true if the follower is ahead of us, which happens when it last read from another voter.
    */
-  #holdsAfter(index: number): boolean {
-    return index + 1 >= (this.#kept[0]?.entry.index ?? this.#lastIndex + 1);
+  #hasEntriesAfter(index: number): boolean {
+    return index + 1 >= (this.#buffer[0]?.entry.index ?? this.#lastIndex + 1);
   }
 
   /** Sends the entries that fit the follower's window. Returns false if it sent none. */
   #feed(peer: string, follower: Follower): boolean {
-    const first = this.#kept[0]?.entry.index ?? 0;
+    const first = this.#buffer[0]?.entry.index ?? 0;
     let waiting = 0;
     for (let at = follower.appliedIndex + 1; at <= follower.sentIndex; at += 1) {
-      waiting += this.#kept[at - first]?.bytes ?? 0;
+      waiting += this.#buffer[at - first]?.bytes ?? 0;
     }
-    let hasSaid = false;
+    let hasSent = false;
     while (follower.sentIndex < this.#lastIndex && waiting < WINDOW_BYTES) {
       const previousIndex = follower.sentIndex;
       const entries: dwcp.IRaftEntry[] = [];
       let bytes = 0;
       for (let at = previousIndex + 1 - first; bytes < MESSAGE_BYTES; at += 1) {
-        const kept = this.#kept[at];
-        if (kept === undefined) break;
-        entries.push(entryToWire(kept.entry));
-        bytes += kept.bytes;
+        const buffered = this.#buffer[at];
+        if (buffered === undefined) break;
+        entries.push(entryToWire(buffered.entry));
+        bytes += buffered.bytes;
       }
       follower.sentIndex += entries.length;
       waiting += bytes;
-      hasSaid = true;
-      this.#say(peer, { entries: { previousIndex, entries } });
+      hasSent = true;
+      this.#send(peer, { entries: { previousIndex, entries } });
     }
-    return hasSaid;
+    return hasSent;
   }
 
   #sendState(peer: string, request: dwcp.IRaftFollow): void {
     const isGoingOn = this.#state !== null && request.stateIndex === this.#state.index;
-    if (this.#state === null || (!isGoingOn && !this.#holdsAfter(this.#state.index)))
+    if (this.#state === null || (!isGoingOn && !this.#hasEntriesAfter(this.#state.index)))
       this.#encode();
     // A large state takes many turns, and the follower asks again.
-    if (this.#state === null) return this.#say(peer, {});
+    if (this.#state === null) return this.#send(peer, {});
     const { index, data, digest } = this.#state;
     // Nothing is committed yet, or this voter is still loading its own state.
     if (index === 0) {
       this.#state = null;
-      return this.#say(peer, {});
+      return this.#send(peer, {});
     }
     const offset = isGoingOn ? Math.min(request.stateBytes ?? 0, data.length) : 0;
     const state = {
@@ -177,7 +178,7 @@ export class ReplicaFeed {
       offset,
       data: data.subarray(offset, offset + MESSAGE_BYTES),
     };
-    this.#say(peer, { state });
+    this.#send(peer, { state });
   }
 
   #encode(): void {
@@ -191,17 +192,17 @@ export class ReplicaFeed {
     });
   }
 
-  #say(peer: string, news: Pick<dwcp.IRaftFollowed, 'founders' | 'entries' | 'state'>): void {
+  #send(peer: string, update: Pick<dwcp.IRaftFollowed, 'founders' | 'entries' | 'state'>): void {
     const { group, send, status, leader } = this.#options;
     const path = replicaPath(group);
     const { term, commitIndex: commit } = status();
-    const raftFollowed = { group, leader: leader() ?? '', term, commit, ...news };
+    const raftFollowed = { group, leader: leader() ?? '', term, commit, ...update };
     send(peer, { from: path, to: path, raftFollowed });
   }
 
   #forgetSilent(nowUs: number): void {
-    for (const [peer, { heardUs }] of this.#followers) {
-      if (nowUs - heardUs > SILENT_US) this.#followers.delete(peer);
+    for (const [peer, { lastContactUs }] of this.#followers) {
+      if (nowUs - lastContactUs > SILENT_US) this.#followers.delete(peer);
     }
   }
 }

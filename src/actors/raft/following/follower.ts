@@ -17,18 +17,18 @@ import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command } from '../../../protocols/raft/types.ts';
 import { nextBeatUs } from '../../../util/beat.ts';
 import { failed, succeeded } from '../../../util/errors.ts';
-import { noQuorum, type ReplicaStatus } from '../../consensus/messages.ts';
+import { noQuorumError, type ReplicaStatus } from '../../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import { refuseRequests } from '../../host/unread.ts';
-import { forwarded } from '../batch.ts';
+import { packForwardedCommands } from '../batch.ts';
 import { ReplicaMachine } from '../machine.ts';
 import type { ReplicaMessage } from '../messages.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
 import { encodeProposals, replicaPath } from '../wire.ts';
-import { decodeFollowed, decodeRaft, type Followed, type FollowedHeader } from '../wire-decode.ts';
+import { decodeFollowed, decodeRaft, type FeedData, type FollowedHeader } from '../wire-decode.ts';
 import { SnapshotDownload } from './download.ts';
-import { noVote, replaced } from './errors.ts';
+import { notVoterError, replicaReplacedError } from './errors.ts';
 import { ReplicaFeed } from './feed.ts';
 
 export interface FollowerOptions {
@@ -66,7 +66,7 @@ export function followerActor(options: FollowerOptions): SpawnOptions<Follower, 
       return follower;
     },
     onStop: (follower) => follower.close(),
-    onUnread: refuseRequests(replaced),
+    onUnread: refuseRequests(replicaReplacedError),
   };
 }
 
@@ -84,10 +84,10 @@ class Follower {
    */
   #feeder: string | null = null;
   #askedUs = Number.NEGATIVE_INFINITY;
-  #heardUs = Number.NEGATIVE_INFINITY;
+  #lastContactUs = Number.NEGATIVE_INFINITY;
   #header: FollowedHeader | null = null;
   #state: SnapshotDownload | null = null;
-  #told = '';
+  #lastReportedStatus = '';
 
   constructor(options: FollowerOptions, context: FollowerContext) {
     this.#options = options;
@@ -112,7 +112,7 @@ class Follower {
       case 'read':
         return message.done(
           failed(
-            noVote(
+            notVoterError(
               this.#options.self,
               'serve a read of the cluster state that is guaranteed to be current',
             ),
@@ -120,32 +120,32 @@ class Follower {
         );
       case 'transferLeadership':
         return message.done(
-          failed(noVote(this.#options.self, 'lead the cluster or transfer its leadership')),
+          failed(notVoterError(this.#options.self, 'lead the cluster or transfer its leadership')),
         );
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
         this.#peers.add(message.peer);
-        if (this.#feeder === null) this.#ask(context);
+        if (this.#feeder === null) this.#requestFeed(context);
         return;
       case 'linkDown':
         this.#peers.delete(message.peer);
-        if (this.#feeder === message.peer) this.#leave(context);
+        if (this.#feeder === message.peer) this.#leaveFeeder(context);
         return;
       case 'envelope':
         return this.#onEnvelope(message.peer, message.envelope, context);
       case 'tick':
         return this.#tick(context);
       case 'resume':
-        if (this.#install()) this.#ask(context);
-        return this.#tellStatus();
+        if (this.#install()) this.#requestFeed(context);
+        return this.#reportStatus();
       default:
         return;
     }
   }
 
   close(): void {
-    this.#proposals.close(replaced());
+    this.#proposals.close(replicaReplacedError());
   }
 
   #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
@@ -161,19 +161,20 @@ class Follower {
     }
     // A host that supplies us with the log but is cut off from the leader still sends empty
     // replies. Those do not count as signs of life, so we time out and switch to another host.
-    if (header.leader !== null || followed.type !== 'nothing') this.#heardUs = context.nowUs();
+    if (header.leader !== null || followed.type !== 'nothing')
+      this.#lastContactUs = context.nowUs();
     if (this.#header?.leader !== header.leader) this.#proposals.sendAgain();
     this.#header = header;
-    if (this.#take(followed, context)) this.#ask(context);
+    if (this.#onFeedData(followed, context)) this.#requestFeed(context);
     this.#propose(context);
-    this.#tellStatus();
+    this.#reportStatus();
   }
 
   /**
    * Handles a reply from the host that supplies the log. Returns true if it brought something new,
    * in which case that host should be asked for more.
    */
-  #take(followed: Followed, context: FollowerContext): boolean {
+  #onFeedData(followed: FeedData, context: FollowerContext): boolean {
     if (followed.type === 'founders') {
       this.#machine ??= this.#bootstrap(followed.founders);
       return true;
@@ -182,15 +183,15 @@ class Follower {
     if (followed.type === 'nothing' || machine === null) return false;
     if (followed.type === 'state') return this.#takeState(followed, context);
     const next = machine.appliedIndex + 1;
-    const news = followed.entries.filter(({ index }) => index >= next);
-    if (news[0]?.index !== next) return false;
-    this.#feed?.committed(news);
+    const newEntries = followed.entries.filter(({ index }) => index >= next);
+    if (newEntries[0]?.index !== next) return false;
+    this.#feed?.committed(newEntries);
     this.#feed?.flush();
-    machine.work({ type: 'apply', entries: news });
+    machine.work({ type: 'apply', entries: newEntries });
     return true;
   }
 
-  #takeState(chunk: Followed & { type: 'state' }, context: FollowerContext): boolean {
+  #takeState(chunk: FeedData & { type: 'state' }, context: FollowerContext): boolean {
     const { snapshot } = chunk;
     if (snapshot.index <= (this.#machine?.appliedIndex ?? 0)) return false;
     const isSame = this.#state?.snapshot.digest === snapshot.digest;
@@ -238,7 +239,7 @@ class Follower {
       { peer, code: 'ERR_DWCP_PROTOCOL' },
       `stopped reading the log from a peer: ${why}`,
     );
-    this.#leave(context);
+    this.#leaveFeeder(context);
   }
 
   // ---- serving other followers ------------------------------------------------------------------
@@ -251,11 +252,11 @@ class Follower {
       digest,
       send,
     } = this.#options;
-    const [machine, group, own] = [this.#machine, this.#header?.group, hosts.get(self)];
-    if (machine === null || group === undefined || own === null) return;
-    if ((hosts.numberOf(peer) ?? 0) <= own.number) return;
+    const [machine, group, ownHostRecord] = [this.#machine, this.#header?.group, hosts.get(self)];
+    if (machine === null || group === undefined || ownHostRecord === null) return;
+    if ((hosts.numberOf(peer) ?? 0) <= ownHostRecord.number) return;
     if (!envelope.raftFollow) {
-      const decoded = decodeRaft(envelope, { group, peer: 0, self: own.number });
+      const decoded = decodeRaft(envelope, { group, peer: 0, self: ownHostRecord.number });
       if (!decoded.ok || decoded.value?.type !== 'proposals') return;
       const { proposals } = decoded.value;
       return proposals.length === 0 ? this.#wakeVoters() : this.#forward(proposals);
@@ -272,7 +273,7 @@ class Follower {
       },
       machine.appliedIndex,
     );
-    this.#feed.asked(peer, envelope.raftFollow, context.nowUs());
+    this.#feed.onFollowRequest(peer, envelope.raftFollow, context.nowUs());
   }
 
   // ---- polling ----------------------------------------------------------------------------------
@@ -280,14 +281,15 @@ class Follower {
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
     this.#install();
-    if (this.#feeder !== null && nowUs - this.#heardUs > SILENT_US) this.#leave(context);
-    else if (nowUs >= nextBeatUs(this.#askedUs, ASK_EVERY_US)) this.#ask(context);
-    this.#proposals.expire(nowUs, () => noQuorum(this.#status()));
+    if (this.#feeder !== null && nowUs - this.#lastContactUs > SILENT_US)
+      this.#leaveFeeder(context);
+    else if (nowUs >= nextBeatUs(this.#askedUs, ASK_EVERY_US)) this.#requestFeed(context);
+    this.#proposals.expire(nowUs, () => noQuorumError(this.#status()));
     this.#proposals.silentSince(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
     if (isWaiting) this.#wakeVoters();
-    const isCalm = !isWaiting && this.#heardUs >= nowUs - SILENT_US + ASK_EVERY_US;
+    const isCalm = !isWaiting && this.#lastContactUs >= nowUs - SILENT_US + ASK_EVERY_US;
     this.#tickLater(context, isCalm ? ASK_EVERY_US : TICK_US);
   }
 
@@ -301,22 +303,22 @@ class Follower {
     context.setTimer('tick', nextBeatUs(context.nowUs(), periodUs), { type: 'tick' });
   }
 
-  #leave(context: FollowerContext): void {
+  #leaveFeeder(context: FollowerContext): void {
     const before = this.#feeder;
     this.#feeder = null;
     this.#header = null;
     this.#state = null;
-    this.#ask(context, before);
-    this.#tellStatus();
+    this.#requestFeed(context, before);
+    this.#reportStatus();
   }
 
-  #ask(context: FollowerContext, notThis: string | null = null): void {
+  #requestFeed(context: FollowerContext, excludedPeer: string | null = null): void {
     const nowUs = context.nowUs();
     if (this.#feeder === null) {
-      const others = [...this.#peers].filter((peer) => peer !== notThis).sort();
+      const others = [...this.#peers].filter((peer) => peer !== excludedPeer).sort();
       const choice = others.length === 0 ? [...this.#peers] : others;
       this.#feeder = choice[this.#stream.below(Math.max(1, choice.length))] ?? null;
-      this.#heardUs = nowUs;
+      this.#lastContactUs = nowUs;
     }
     if (this.#feeder === null) return;
     this.#askedUs = nowUs;
@@ -344,24 +346,29 @@ class Follower {
     const leader = this.#header?.leader ?? null;
     if (leader === null || this.#feeder === null) return;
     const to = this.#peers.has(leader) ? leader : this.#feeder;
-    for (const envelope of forwarded(this.#group ?? '', commands, MESSAGE_BYTES, true)) {
+    for (const envelope of packForwardedCommands(
+      this.#group ?? '',
+      commands,
+      MESSAGE_BYTES,
+      true,
+    )) {
       this.#options.send(to, envelope);
     }
   }
 
   // ---- status -----------------------------------------------------------------------------------
 
-  #tellStatus(): void {
+  #reportStatus(): void {
     const status = this.#status();
-    const said = JSON.stringify([status.leader, status.term, status.voters, status.problem]);
-    if (said === this.#told) return;
-    this.#told = said;
+    const statusJson = JSON.stringify([status.leader, status.term, status.voters, status.problem]);
+    if (statusJson === this.#lastReportedStatus) return;
+    this.#lastReportedStatus = statusJson;
     this.#options.onStatus(status);
   }
 
   #status(): ReplicaStatus {
     const { self, application } = this.#options;
-    const seated = application.hosts.list().filter(({ seat }) => seat === 'voter');
+    const voters = application.hosts.list().filter(({ seat }) => seat === 'voter');
     const appliedIndex = this.#machine?.appliedIndex ?? 0;
     const { leader = null, term = 0, commit = 0 } = this.#header ?? {};
     return {
@@ -371,7 +378,7 @@ class Follower {
       term,
       leader,
       phase: this.#machine === null ? 'loading' : 'running',
-      voters: seated.map(({ host }) => host),
+      voters: voters.map(({ host }) => host),
       missing: [],
       commitIndex: Math.max(commit, appliedIndex),
       appliedIndex,

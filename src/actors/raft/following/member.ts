@@ -11,12 +11,12 @@ export class Member implements ActorRef<ReplicaMessage> {
   readonly path = '/member';
   readonly incarnation = 0;
   readonly #links = new Set<string>();
-  #speaker: ActorRef<ReplicaMessage>;
+  #activeReplica: ActorRef<ReplicaMessage>;
   /** A replica that has no vote yet. */
   #learner: ActorRef<ReplicaMessage> | null = null;
 
-  constructor(speaker: ActorRef<ReplicaMessage>) {
-    this.#speaker = speaker;
+  constructor(activeReplica: ActorRef<ReplicaMessage>) {
+    this.#activeReplica = activeReplica;
   }
 
   tell(message: ReplicaMessage): TellResult {
@@ -24,22 +24,24 @@ export class Member implements ActorRef<ReplicaMessage> {
     if (message.type === 'linkDown') this.#links.delete(message.peer);
     if (message.type === 'linkUp' || message.type === 'linkDown') {
       this.#learner?.tell(message);
-      return this.#speaker.tell(message);
+      return this.#activeReplica.tell(message);
     }
     const isForFollower =
       message.type !== 'envelope' || !(message.envelope.raftMessage ?? message.envelope.raftHosts);
-    return (isForFollower ? this.#speaker : (this.#learner ?? this.#speaker)).tell(message);
+    return (isForFollower ? this.#activeReplica : (this.#learner ?? this.#activeReplica)).tell(
+      message,
+    );
   }
 
-  learns(replica: ActorRef<ReplicaMessage>): void {
+  setLearner(replica: ActorRef<ReplicaMessage>): void {
     this.#learner = replica;
     for (const peer of this.#links) replica.tell({ type: 'linkUp', peer });
   }
 
   /** Called when the learner becomes a voter. Returns the follower, which the caller must stop. */
-  votes(): ActorRef<ReplicaMessage> {
-    const before = this.#speaker;
-    this.#speaker = this.#learner ?? before;
+  promoteLearner(): ActorRef<ReplicaMessage> {
+    const before = this.#activeReplica;
+    this.#activeReplica = this.#learner ?? before;
     this.#learner = null;
     return before;
   }

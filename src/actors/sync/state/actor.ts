@@ -3,8 +3,8 @@
  * operations that the transfer's state machine requests.
  */
 import type {
+  ChunkReceiveEvent,
   ChunkTransfer,
-  LandingEvent,
   PublishOptions,
   StateManifest,
   StateProgress,
@@ -16,9 +16,9 @@ import type { StateEffect, StateInput } from '../../../protocols/sync/state/type
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
-import type { HostsNews } from '../../membership/actor-body.ts';
-import type { ProtocolParts } from '../../protocols.ts';
-import type { PeerNews } from '../../router.ts';
+import type { HostsMessage } from '../../membership/actor-body.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { PeerEvent } from '../../router.ts';
 import { decodeState, encodeState } from './wire.ts';
 
 /**
@@ -31,9 +31,9 @@ interface Publication extends Pick<PublishOptions, 'to' | 'onProgress'> {
   readonly done: Completion<readonly StateProgress[]>;
 }
 
-export type StateNews =
-  | PeerNews
-  | HostsNews
+export type StateActorMessage =
+  | PeerEvent
+  | HostsMessage
   | Publication
   | Exclude<StateInput, { type: 'publish' | 'heard' | 'linkUp' | 'linkDown' }>;
 
@@ -43,10 +43,10 @@ export type StateNews =
  */
 export type StateSpace = 'state' | 'catch-up';
 
-type Context = ActorContext<StateNews>;
+type Context = ActorContext<StateActorMessage>;
 
 export class StateActor {
-  readonly #parts: ProtocolParts;
+  readonly #dependencies: ProtocolDependencies;
   readonly #shelf: StateShelf;
   readonly #space: StateSpace;
   readonly #core: BulkState;
@@ -55,15 +55,15 @@ export class StateActor {
   readonly #transfers = new Map<ChunkTransfer, { verify?(): void; close(): void }>();
   #hosts: ReadonlySet<string> = new Set();
 
-  constructor(parts: ProtocolParts, shelf: StateShelf, space: StateSpace) {
+  constructor(dependencies: ProtocolDependencies, shelf: StateShelf, space: StateSpace) {
     this.#space = space;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#shelf = shelf;
-    this.#core = new BulkState(parts.self, parts.random.stream(space));
+    this.#core = new BulkState(dependencies.self, dependencies.random.stream(space));
   }
 
-  receive(news: StateNews, context: Context): void {
-    const input = this.#inputOf(news);
+  receive(message: StateActorMessage, context: Context): void {
+    const input = this.#inputOf(message);
     if (input === null) return;
     for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() }))
       this.#perform(effect, context);
@@ -73,36 +73,36 @@ export class StateActor {
     for (const transfer of this.#transfers.values()) transfer.close();
   }
 
-  #inputOf(news: StateNews): StateInput | null {
-    switch (news.type) {
+  #inputOf(event: StateActorMessage): StateInput | null {
+    switch (event.type) {
       case 'hosts':
-        this.#hosts = new Set(this.#parts.group.hosts());
+        this.#hosts = new Set(this.#dependencies.group.hosts());
         return null;
       case 'envelope': {
-        const message = decodeState(news.envelope.body ?? new Uint8Array());
-        return message && this.#hosts.has(news.peer)
-          ? { type: 'heard', from: news.peer, message }
+        const message = decodeState(event.envelope.body ?? new Uint8Array());
+        return message && this.#hosts.has(event.peer)
+          ? { type: 'heard', from: event.peer, message }
           : null;
       }
       case 'linkUp':
-        this.#links.set(news.peer, news.bulk);
-        return news;
+        this.#links.set(event.peer, event.bulk);
+        return event;
       case 'linkDown':
-        this.#links.delete(news.peer);
-        return news;
+        this.#links.delete(event.peer);
+        return event;
       case 'publish':
-        this.#publications.set(news.manifest.name, news);
-        return news;
+        this.#publications.set(event.manifest.name, event);
+        return event;
       case 'withdraw':
-        this.#publications.delete(news.name);
-        return news;
+        this.#publications.delete(event.name);
+        return event;
       default:
-        return news;
+        return event;
     }
   }
 
   #perform(effect: StateEffect, context: Context): void {
-    const { send, group, view, log } = this.#parts;
+    const { send, group, view, log } = this.#dependencies;
     switch (effect.type) {
       case 'send':
         return context.effect(() => send(effect.to, encodeState(effect.message)));
@@ -147,19 +147,19 @@ export class StateActor {
     }
   }
 
-  #open(way: 'land' | 'serve', transfer: ChunkTransfer, context: Context): void {
+  #open(direction: 'land' | 'serve', transfer: ChunkTransfer, context: Context): void {
     const link = this.#links.get(transfer.peer);
     assert(link !== undefined, 'the core opens transfers only on links that are up');
-    if (way === 'serve') {
+    if (direction === 'serve') {
       const served = context.completion<void>(() => ({ type: 'served', transfer }));
       this.#transfers.set(transfer, this.#shelf.serve(link, transfer, served));
     } else {
-      const tell = context.listener<LandingEvent>((event) => ({
+      const tell = context.listener<ChunkReceiveEvent>((event) => ({
         type: 'landing',
         transfer,
         event,
       }));
-      this.#transfers.set(transfer, this.#shelf.land(link, transfer, tell));
+      this.#transfers.set(transfer, this.#shelf.receiveChunk(link, transfer, tell));
     }
   }
 }

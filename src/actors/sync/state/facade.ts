@@ -16,16 +16,16 @@ import {
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { accept } from '../../../util/input/form.ts';
 import { nodeId } from '../../../util/input/name.ts';
+import { validateInput } from '../../../util/input/validator.ts';
 import { type CallOptions, OpenCalls } from '../../../util/open-calls.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { handlerFailed } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnBody } from '../../membership/actor-body.ts';
-import type { Protocol, ProtocolParts } from '../../protocols.ts';
-import { StateActor, type StateNews, type StateSpace } from './actor.ts';
+import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
+import { StateActor, type StateActorMessage, type StateSpace } from './actor.ts';
 
 const BYTES_MAX = STATE_LIMITS.chunks * STATE_LIMITS.chunkBytes;
 
@@ -39,20 +39,23 @@ export class StateFacade implements SharedState {
   readonly #shelf: StateStore;
   readonly #calls = new OpenCalls();
   readonly #publishing = new Set<string>();
-  #spawned: { readonly actor: ActorRef<StateNews>; readonly parts: ProtocolParts } | null = null;
+  #spawned: {
+    readonly actor: ActorRef<StateActorMessage>;
+    readonly dependencies: ProtocolDependencies;
+  } | null = null;
 
   constructor(shelf: StateStore, space: StateSpace = 'state') {
     this.#shelf = shelf;
     this.protocol = {
       prefix: space,
-      spawn: (host, parts) => {
-        const actor = spawnBody<StateNews>(
+      spawn: (host, dependencies) => {
+        const actor = spawnBody<StateActorMessage>(
           host,
           space,
-          parts.group,
-          () => new StateActor(parts, this.#shelf, space),
+          dependencies.group,
+          () => new StateActor(dependencies, this.#shelf, space),
         );
-        this.#spawned = { actor, parts };
+        this.#spawned = { actor, dependencies };
         return actor;
       },
     };
@@ -60,11 +63,11 @@ export class StateFacade implements SharedState {
 
   async publish(name: string, bytes: Uint8Array, options: PublishOptions): Promise<StateReceipt> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
-    const { actor, parts } = this.#spawned;
-    const state = acceptName({ origin: parts.self, name });
-    const to = acceptReceivers(options?.to, parts);
+    const { actor, dependencies } = this.#spawned;
+    const state = acceptName({ origin: dependencies.self, name });
+    const to = acceptReceivers(options?.to, dependencies);
     checkBytes(name, bytes);
-    if (this.#publishing.has(name)) throw busy(`"${name}" is already being published`);
+    if (this.#publishing.has(name)) throw busyError(`"${name}" is already being published`);
     // Run the caller's listener in a promise job, so that an exception in it cannot crash the actor.
     const onProgress = (progress: StateProgress): void => {
       Promise.resolve()
@@ -74,10 +77,11 @@ export class StateFacade implements SharedState {
     let isWanted = true;
     const send = async (): Promise<StateReceipt> => {
       const manifest = await this.#shelf.write(state, bytes);
-      const hosts = await promised<readonly StateProgress[]>((done) => {
+      const hosts = await toPromise<readonly StateProgress[]>((done) => {
         if (!isWanted) return done(succeeded([]));
-        const told = actor.tell({ type: 'publish', manifest, to, onProgress, done });
-        if (told !== 'accepted') done(failed(busy('this host is too busy to publish state')));
+        const tellResult = actor.tell({ type: 'publish', manifest, to, onProgress, done });
+        if (tellResult !== 'accepted')
+          done(failed(busyError('this host is too busy to publish state')));
       });
       return { ...summaryOf(manifest), hosts };
     };
@@ -128,12 +132,15 @@ export class StateFacade implements SharedState {
 
 function acceptName(state: StateName | undefined): StateName {
   return {
-    origin: accept(nodeId, 'the origin of a state', state?.origin),
-    name: accept(nodeId, 'the name of a state', state?.name),
+    origin: validateInput(nodeId, 'the origin of a state', state?.origin),
+    name: validateInput(nodeId, 'the name of a state', state?.name),
   };
 }
 
-function acceptReceivers(to: readonly string[], { self, group }: ProtocolParts): readonly string[] {
+function acceptReceivers(
+  to: readonly string[],
+  { self, group }: ProtocolDependencies,
+): readonly string[] {
   if (!Array.isArray(to) || to.length === 0 || to.length > STATE_LIMITS.receivers) {
     throw new DwcpError(
       'ERR_DWCP_USAGE',
@@ -170,7 +177,7 @@ function checkBytes(name: string, bytes: unknown): void {
   });
 }
 
-function busy(what: string): DwcpError {
+function busyError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'The calling program must wait for its earlier publish() calls to end, then try again.',
   });

@@ -6,7 +6,7 @@ import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
 import { areChunks } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
-import { decoded, isCount, isName } from '../../membership/wire.ts';
+import { isCount, isName, tryDecode } from '../../membership/wire.ts';
 
 const CODES: readonly ErrorCode[] = [
   'ERR_DWCP_LIMIT',
@@ -21,9 +21,9 @@ export function encodeState({ type, ...fields }: StateMessage): Uint8Array {
 
 /** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeState(body: Uint8Array): StateMessage | null {
-  const { offer, report, want, sent } = decoded(dwcp.StateMessage, body) ?? {};
-  if (offer) return offerIn(offer);
-  if (report) return reportIn(report);
+  const { offer, report, want, sent } = tryDecode(dwcp.StateMessage, body) ?? {};
+  if (offer) return offerFromWire(offer);
+  if (report) return reportFromWire(report);
   const transferId = (want ?? sent)?.transferId ?? 0;
   if (!isCount(transferId)) return null;
   if (sent) return { type: 'sent', transferId };
@@ -33,7 +33,7 @@ export function decodeState(body: Uint8Array): StateMessage | null {
     : null;
 }
 
-function offerIn(offer: dwcp.IStateOffer): StateMessage | null {
+function offerFromWire(offer: dwcp.IStateOffer): StateMessage | null {
   const { name, supplier } = offer;
   const run = offer.run ?? 0;
   const chunks: unknown = offer.chunks?.map(({ hash, sizeBytes, storedBytes }) => ({
@@ -45,7 +45,7 @@ function offerIn(offer: dwcp.IStateOffer): StateMessage | null {
   return { type: 'offer', name, run, chunks, supplier };
 }
 
-function reportIn(report: dwcp.IStateReport): StateMessage {
+function reportFromWire(report: dwcp.IStateReport): StateMessage {
   return {
     type: 'report',
     name: report.name ?? '',
@@ -53,11 +53,11 @@ function reportIn(report: dwcp.IStateReport): StateMessage {
     heldBytes: report.heldBytes ?? 0,
     fetchedBytes: report.fetchedBytes ?? 0,
     isDone: report.isDone ?? false,
-    error: report.error ? errorIn(report.error) : null,
+    error: report.error ? errorFromWire(report.error) : null,
   };
 }
 
-function errorIn({ code, message }: dwcp.IStateFailure): DwcpError {
+function errorFromWire({ code, message }: dwcp.IStateFailure): DwcpError {
   const reason = (message ?? '').slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
-  return new DwcpError(CODES.find((known) => known === code) ?? 'ERR_DWCP_STORAGE', reason);
+  return new DwcpError(CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE', reason);
 }

@@ -30,17 +30,17 @@ import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import { acceptDomainSpec, type Definition, factsOf } from '../../definitions/definition.ts';
 import { contentsOf } from '../../definitions/domain-contents.ts';
-import type { KnowledgeParts } from '../knowledge.ts';
+import type { KnowledgeDependencies } from '../knowledge.ts';
 import { HookList } from './hook-list.ts';
 
-export interface DomainParts extends KnowledgeParts {
+export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
   readonly refusalOfWriter: (vm: string, spec: DomainSpec) => DwcpError | null;
   readonly releaseGuest: (vm: string, done: Completion<void>) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
-type Shared = Pick<DomainSpec, 'sharedDisks'>;
+type SharedDiskSpec = Pick<DomainSpec, 'sharedDisks'>;
 
 /** The domains among one state of the definitions. */
 interface DomainIndex {
@@ -55,16 +55,16 @@ const DONE: VmInput = { type: 'done' };
 export class HostDomains {
   readonly known: DomainKnowledge;
   readonly hookList: HookList;
-  readonly #parts: DomainParts;
+  readonly #dependencies: DomainDependencies;
   readonly #starting = new Map<string, { readonly wasAllowed: boolean }>();
   readonly #indexes = new WeakMap<object, DomainIndex>();
 
-  constructor(parts: DomainParts) {
-    this.#parts = parts;
-    this.hookList = new HookList(parts.ports.domains?.hook);
+  constructor(dependencies: DomainDependencies) {
+    this.#dependencies = dependencies;
+    this.hookList = new HookList(dependencies.ports.domains?.hook);
     this.known = {
-      hasLibvirt: () => parts.ports.domains?.isPresent() === true,
-      get: (vm) => loggedDomain(parts.definitions.get(vm)),
+      hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
+      get: (vm) => loggedDomain(dependencies.definitions.get(vm)),
       vmOf: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adopterOf: (uuid) => this.hookList.adopterOf(uuid),
       isStarting: (vm) => this.#starting.has(vm),
@@ -82,7 +82,7 @@ export class HostDomains {
 
   /** Parses what `all` and `vmOf` need. */
   parseDefinitions(): Work<void> {
-    return this.#parts.definitions.parseAll();
+    return this.#dependencies.definitions.parseAll();
   }
 
   /** Parses the XML of every domain, so that no command has to do it for thousands at once. */
@@ -95,9 +95,9 @@ export class HostDomains {
   }
 
   #index(): DomainIndex {
-    const definitions = this.#parts.definitions.all();
-    const known = this.#indexes.get(definitions);
-    if (known !== undefined) return known;
+    const definitions = this.#dependencies.definitions.all();
+    const cachedIndex = this.#indexes.get(definitions);
+    if (cachedIndex !== undefined) return cachedIndex;
     const all: [string, LoggedDomain][] = [];
     const vmByUuid = new Map<string, string>();
     for (const [vm, definition] of definitions) {
@@ -113,7 +113,7 @@ export class HostDomains {
 
   /** The domains that this host owns and that may have a QEMU here, except those that are `shown`. */
   runningHere(shown: { has(vm: string): boolean }): readonly string[] {
-    const { self, ownership, ports } = this.#parts;
+    const { self, ownership, ports } = this.#dependencies;
     const unseen = ownership.list().filter(({ vm, owner }) => owner === self && !shown.has(vm));
     return unseen
       .map(({ vm }) => vm)
@@ -127,7 +127,7 @@ export class HostDomains {
       const [summary, contents] = [this.#summaryOf(vm, domain), contentsOf(spec)];
       if (summary === null || contents === null) return null;
       const { kind, uuid, sharedDisks } = spec;
-      const proven = this.#parts.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
+      const proven = this.#dependencies.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
       const localDisks = contents.files.filter(
         (file) => !isDeclaredShared(file, proven.sharedDisks),
       );
@@ -143,7 +143,7 @@ export class HostDomains {
   }
 
   #summaryOf(vm: string, { spec, autostart }: LoggedDomain): DomainSummary | null {
-    const { ownership, definitions } = this.#parts;
+    const { ownership, definitions } = this.#dependencies;
     const facts = outcomeOf(() => factsOf(vm, spec));
     if (!facts.ok) return null;
     return {
@@ -156,7 +156,7 @@ export class HostDomains {
   }
 
   homeOf(vm: string, spec: DomainSpec): string | null {
-    return homeOf(spec, this.#parts.ownership.history(vm));
+    return homeOf(spec, this.#dependencies.ownership.history(vm));
   }
 
   names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
@@ -171,25 +171,25 @@ export class HostDomains {
   }
 
   get hookProblem(): DwcpError | null {
-    return this.#parts.ports.domains?.hook.problem ?? null;
+    return this.#dependencies.ports.domains?.hook.problem ?? null;
   }
 
   check(vm: string, spec: DomainSpec): DwcpError | null {
-    const { self, ports } = this.#parts;
-    if (!ports.domains?.isPresent()) return noLibvirt(self);
+    const { self, ports } = this.#dependencies;
+    if (!ports.domains?.isPresent()) return noLibvirtError(self);
     if (this.hookProblem !== null) return this.hookProblem;
     return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
   admit(vm: string, spec: DomainSpec, done: Completion<readonly string[]>): void {
-    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    const isHome = this.homeOf(vm, spec) === this.#dependencies.self;
     this.#withLibvirt(done, (libvirt) => libvirt.admit(vm, spec, isHome, done));
   }
 
   /** What this host's allow list has against the domain's definition, or null. */
   objectionTo(vm: string): DwcpError | null {
     const spec = this.known.get(vm)?.spec;
-    return (spec && this.#parts.ports.domains?.check(vm, spec)) ?? null;
+    return (spec && this.#dependencies.ports.domains?.check(vm, spec)) ?? null;
   }
 
   /** The hook has let libvirt start the domain. */
@@ -199,9 +199,9 @@ export class HostDomains {
 
   /** Starts a domain that this host has just registered. */
   open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
-    const isHome = this.homeOf(vm, spec) === this.#parts.self;
+    const isHome = this.homeOf(vm, spec) === this.#dependencies.self;
     this.#withLibvirt(done, (libvirt) =>
-      libvirt.start(vm, spec, isHome, this.#while(libvirt, vm, spec, done), onProgress),
+      libvirt.start(vm, spec, isHome, this.#whileStarting(libvirt, vm, spec, done), onProgress),
     );
   }
 
@@ -228,17 +228,20 @@ export class HostDomains {
         return this.#withLibvirt(done, (libvirt) => {
           const open = (opened: Completion<Guest>) =>
             libvirt.attach(vm, action.sharedDisks, opened);
-          this.#parts.adoption.adopt({ name: vm, open, adoptsProcess: true, isDomain: true }, done);
+          this.#dependencies.adoption.adopt(
+            { name: vm, open, adoptsProcess: true, isDomain: true },
+            done,
+          );
         });
       case 'expectDomain':
-        return this.#withLibvirt(done, (libvirt) => this.#expect(libvirt, vm, action, done));
+        return this.#withLibvirt(done, (libvirt) => this.#expectStart(libvirt, vm, action, done));
       case 'releaseGuest':
-        return this.#parts.releaseGuest(vm, done);
+        return this.#dependencies.releaseGuest(vm, done);
     }
   }
 
   #read(vm: string, answer: Completion<VmInput>): void {
-    const libvirt = this.#parts.ports.domains;
+    const libvirt = this.#dependencies.ports.domains;
     if (libvirt === undefined) return answer(succeeded({ type: 'domainRead', domain: null }));
     libvirt.read(vm, (read) => {
       answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
@@ -246,8 +249,8 @@ export class HostDomains {
   }
 
   #readActive(paths: readonly string[], answer: Completion<VmInput>): void {
-    const { self, ports } = this.#parts;
-    if (ports.domains === undefined) return answer(failed(noLibvirt(self)));
+    const { self, ports } = this.#dependencies;
+    if (ports.domains === undefined) return answer(failed(noLibvirtError(self)));
     ports.domains.activeDomains(paths, (read) => {
       answer(read.ok ? succeeded({ type: 'activeDomainsRead', domains: read.value }) : read);
     });
@@ -256,7 +259,7 @@ export class HostDomains {
   #put(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
     const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
-    const { definitions, ports } = this.#parts;
+    const { definitions, ports } = this.#dependencies;
     const { unconfirmed } = definitions.get(vm) ?? {};
     const definition = {
       spec: accepted.value,
@@ -274,23 +277,24 @@ export class HostDomains {
   }
 
   /** `registered` lets libvirt go on with a start that an operator gave it. */
-  #expect(
+  #expectStart(
     libvirt: LocalLibvirt,
     vm: string,
-    { sharedDisks }: Shared,
+    { sharedDisks }: SharedDiskSpec,
     registered: Completion<unknown>,
   ): void {
-    const { adoption, warn, self } = this.#parts;
+    const { adoption, warn, self } = this.#dependencies;
     let isAllowed = false;
     const open = (opened: Completion<Guest>): void => {
       // The VM may have run elsewhere between the hook's question and the registration.
       const spec = this.known.get(vm)?.spec;
-      if (spec === undefined || this.homeOf(vm, spec) !== self) return opened(failed(moved(vm)));
-      const refusal = this.#parts.refusalOfWriter(vm, spec);
+      if (spec === undefined || this.homeOf(vm, spec) !== self)
+        return opened(failed(ranElsewhereError(vm)));
+      const refusal = this.#dependencies.refusalOfWriter(vm, spec);
       if (refusal !== null) return opened(failed(refusal));
       isAllowed = true;
       registered(succeeded(undefined));
-      libvirt.attach(vm, sharedDisks, this.#while(libvirt, vm, spec, opened));
+      libvirt.attach(vm, sharedDisks, this.#whileStarting(libvirt, vm, spec, opened));
     };
     adoption.adopt({ name: vm, open, isDomain: true }, (adopted) => {
       if (!isAllowed) registered(adopted);
@@ -303,10 +307,10 @@ export class HostDomains {
   }
 
   /** Marks the domain as starting until it is attached, or certainly off. */
-  #while(
+  #whileStarting(
     libvirt: LocalLibvirt,
     vm: string,
-    { sharedDisks }: Shared,
+    { sharedDisks }: SharedDiskSpec,
     done: Completion<Guest>,
   ): Completion<Guest> {
     let firstFailure: Outcome<Guest> | null = null;
@@ -326,9 +330,9 @@ export class HostDomains {
   }
 
   #withLibvirt(done: Completion<never>, use: (libvirt: LocalLibvirt) => void): void {
-    const { self, ports } = this.#parts;
+    const { self, ports } = this.#dependencies;
     if (ports.domains?.isPresent()) use(ports.domains);
-    else done(failed(noLibvirt(self)));
+    else done(failed(noLibvirtError(self)));
   }
 }
 
@@ -337,7 +341,7 @@ function loggedDomain(definition: Definition | null): LoggedDomain | null {
   return { spec: definition.spec, autostart: definition.autostart === true };
 }
 
-export function noLibvirt(host: string): DwcpError {
+export function noLibvirtError(host: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     `"${host}" has no running libvirt: its socket is missing`,
@@ -347,7 +351,7 @@ export function noLibvirt(host: string): DwcpError {
   );
 }
 
-function moved(vm: string): DwcpError {
+function ranElsewhereError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
     hint: 'Start it with: dwcp vm start',
   });

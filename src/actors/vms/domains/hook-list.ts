@@ -9,7 +9,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../util/err
 const GRACE_ROUNDS = 60;
 const PENDING_MAX = 4_096;
 
-interface Pending {
+interface PendingAdoption {
   /** Null for a UUID that the hook had when the agent started. */
   readonly adopter: string | null;
   roundsLeft: number;
@@ -17,7 +17,7 @@ interface Pending {
 
 export class HookList {
   readonly #hook: DomainHook | undefined;
-  readonly #pending = new Map<string, Pending>();
+  readonly #pending = new Map<string, PendingAdoption>();
   #logged: readonly string[] = [];
   #installed = '';
 
@@ -33,7 +33,7 @@ export class HookList {
   }
 
   add(uuid: string, adopter: string, done: Completion<void>): void {
-    if (this.#pending.size >= PENDING_MAX) return done(failed(tooMany()));
+    if (this.#pending.size >= PENDING_MAX) return done(failed(tooManyAdoptionsError()));
     this.#pending.set(uuid, { adopter, roundsLeft: GRACE_ROUNDS });
     this.#install(done);
   }
@@ -58,7 +58,7 @@ export class HookList {
   }
 }
 
-function tooMany(): DwcpError {
+function tooManyAdoptionsError(): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', 'too many adoptions have begun in the last minute', {
     hint: 'Try again in a minute.',
   });

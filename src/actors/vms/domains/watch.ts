@@ -10,16 +10,16 @@ import { nextBeatUs } from '../../../util/beat.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
 import { runSlice, type Work } from '../../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
-import type { DomainParts, HostDomains } from './domains.ts';
+import type { DomainDependencies, HostDomains } from './domains.ts';
 
-export interface WatchParts extends Pick<DomainParts, 'ownership' | 'warn'> {
+export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' | 'warn'> {
   readonly libvirt: LocalLibvirt;
-  readonly known: HostKnowledge;
+  readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
   readonly run: (core: VmCore<void>, done: Completion<void>) => void;
 }
 
-type WatchNews =
+type DomainWatchMessage =
   | { readonly type: 'look' }
   | { readonly type: 'readAhead' }
   | { readonly type: 'guarded'; readonly outcome: Outcome<void> }
@@ -31,21 +31,23 @@ type WatchNews =
       readonly outcome: Outcome<void>;
     };
 
-type Context = ActorContext<WatchNews>;
+type Context = ActorContext<DomainWatchMessage>;
 
-const LOOK_EVERY_US = 1_000_000;
+const POLL_INTERVAL_US = 1_000_000;
 /** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
-const AT_ONCE_MAX = 8;
+const CONCURRENT_CHECKS_MAX = 8;
 /** So that a round of this host's domains does not wait for thousands of other hosts' domains. */
 const FOREIGN_PER_ROUND_MAX = 64;
 
-export function domainWatch(parts: WatchParts): SpawnOptions<Watch, WatchNews> {
+export function domainWatch(
+  dependencies: WatchDependencies,
+): SpawnOptions<Watch, DomainWatchMessage> {
   return {
     name: 'domains',
     mailboxLimit: 16,
-    initialState: (context) => new Watch(parts, context),
-    behavior: (watch, news, context) => {
-      watch.receive(news, context);
+    initialState: (context) => new Watch(dependencies, context),
+    behavior: (watch, message, context) => {
+      watch.receive(message, context);
       return watch;
     },
     onStop: (watch) => watch.stopServing(),
@@ -54,7 +56,7 @@ export function domainWatch(parts: WatchParts): SpawnOptions<Watch, WatchNews> {
 
 class Watch {
   readonly stopServing: () => void;
-  readonly #parts: WatchParts;
+  readonly #dependencies: WatchDependencies;
   readonly #open = new Set<string>();
   readonly #settled = new Map<string, string>();
   /** The last problem of each domain, and of the hook under the empty name. */
@@ -64,34 +66,37 @@ class Watch {
   #backlog: string[] = [];
   #reading: Work<void> | null = null;
 
-  constructor(parts: WatchParts, context: Context) {
-    const { libvirt, known, domains, run } = parts;
-    this.#parts = parts;
+  constructor(dependencies: WatchDependencies, context: Context) {
+    const { libvirt, knowledge, domains, run } = dependencies;
+    this.#dependencies = dependencies;
     this.stopServing = libvirt.hook.serve((question, done) => {
-      run(new Admit(question, known), (verdict) => {
+      run(new Admit(question, knowledge), (verdict) => {
         if (verdict.ok) domains.allowed(question.name);
         else
-          parts.warn({ vm: question.name }, `libvirt may not start it: ${verdict.error.message}`);
+          dependencies.warn(
+            { vm: question.name },
+            `libvirt may not start it: ${verdict.error.message}`,
+          );
         done(verdict);
       });
     });
-    lookLater(context);
+    schedulePoll(context);
   }
 
-  receive(news: WatchNews, context: Context): void {
-    if (news.type === 'look') return this.#look(context);
-    if (news.type === 'readAhead') return this.#readAhead(context);
-    if (news.type === 'guarded') return this.#report('', news.outcome, context);
-    this.#open.delete(news.vm);
+  receive(message: DomainWatchMessage, context: Context): void {
+    if (message.type === 'look') return this.#poll(context);
+    if (message.type === 'readAhead') return this.#readAhead(context);
+    if (message.type === 'guarded') return this.#report('', message.outcome, context);
+    this.#open.delete(message.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
-    if (news.settles === null) this.#settled.delete(news.vm);
-    else if (news.outcome.ok) this.#settled.set(news.vm, news.settles);
-    this.#report(news.vm, news.outcome, context);
+    if (message.settles === null) this.#settled.delete(message.vm);
+    else if (message.outcome.ok) this.#settled.set(message.vm, message.settles);
+    this.#report(message.vm, message.outcome, context);
   }
 
-  #look(context: Context): void {
-    const { ownership, domains, libvirt, known, run } = this.#parts;
-    lookLater(context);
+  #poll(context: Context): void {
+    const { ownership, domains, libvirt, knowledge, run } = this.#dependencies;
+    schedulePoll(context);
     context.effect(() => libvirt.reviewOrphans());
     if (ownership.hasCaughtUp?.() === false) return;
     if (this.#reading === null) this.#readAhead(context);
@@ -102,18 +107,18 @@ class Watch {
     context.effect(() => domains.hookList.follow(uuids, guarded));
     if (this.#round.length === 0) this.#beginRound(all.map(([vm]) => vm));
     if (this.#round.length === 0 || !libvirt.isPresent()) return;
-    for (const vm of this.#round.splice(0, AT_ONCE_MAX - this.#open.size)) {
+    for (const vm of this.#round.splice(0, CONCURRENT_CHECKS_MAX - this.#open.size)) {
       const settles = this.#foreignState(vm);
       const done = context.completion<void>((outcome) => {
         return { type: 'reconciled', vm, settles, outcome };
       });
       this.#open.add(vm);
-      context.effect(() => run(new Reconcile(vm, known), done));
+      context.effect(() => run(new Reconcile(vm, knowledge), done));
     }
   }
 
   #readAhead(context: Context): void {
-    this.#reading ??= this.#parts.domains.readAhead();
+    this.#reading ??= this.#dependencies.domains.readAhead();
     if (runSlice(context, this.#reading).done) this.#reading = null;
     else context.setTimer('readAhead', context.nowUs(), { type: 'readAhead' });
   }
@@ -132,18 +137,18 @@ class Watch {
     });
     const waiting = this.#backlog.filter((vm) => foreign.has(vm));
     this.#backlog = [...new Set([...waiting, ...foreign])];
-    const taken = new Set(this.#backlog.splice(0, FOREIGN_PER_ROUND_MAX));
-    this.#round = due.filter((vm) => !foreign.has(vm) || taken.has(vm));
+    const batch = new Set(this.#backlog.splice(0, FOREIGN_PER_ROUND_MAX));
+    this.#round = due.filter((vm) => !foreign.has(vm) || batch.has(vm));
   }
 
   /** Null while this host has a part in the domain. */
   #foreignState(vm: string): string | null {
-    const { ownership, domains, known } = this.#parts;
+    const { ownership, domains, knowledge } = this.#dependencies;
     const spec = domains.known.get(vm)?.spec;
     const home = spec && domains.homeOf(vm, spec);
     const entry = ownership.get(vm);
-    const isHere = [home, entry?.owner].includes(known.self) || known.hasProcess(vm);
-    if (isHere || entry?.migration || known.isMigrating(vm)) return null;
+    const isHere = [home, entry?.owner].includes(knowledge.self) || knowledge.hasProcess(vm);
+    if (isHere || entry?.migration || knowledge.isMigrating(vm)) return null;
     return `${home} ${ownership.history(vm)?.lastEpoch}`;
   }
 
@@ -154,10 +159,11 @@ class Watch {
     const before = this.#problems.get(vm);
     const count = before?.message === message ? before.count + 1 : 1;
     this.#problems.set(vm, { message, count });
-    if (count === 2) context.effect(() => this.#parts.warn({ ...(vm && { vm }), hint }, message));
+    if (count === 2)
+      context.effect(() => this.#dependencies.warn({ ...(vm && { vm }), hint }, message));
   }
 }
 
-function lookLater(context: Context): void {
-  context.setTimer('look', nextBeatUs(context.nowUs(), LOOK_EVERY_US), { type: 'look' });
+function schedulePoll(context: Context): void {
+  context.setTimer('look', nextBeatUs(context.nowUs(), POLL_INTERVAL_US), { type: 'look' });
 }

@@ -1,17 +1,17 @@
 /** `dwcp explain`: shows which hosts can run a VM, and why the others cannot. */
 import type { Command } from 'commander';
 import type { HostVerdict, VmRules } from '../../../ports/placement.ts';
-import { conflict } from '../../../protocols/placement/conflict.ts';
+import { smallestConflictingRuleSet } from '../../../protocols/placement/conflict.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../../output.ts';
 import { describeRules } from '../../vm-rules.ts';
 
 export function addExplainCommand(program: Command): void {
-  const about = 'show which hosts can run a VM, and which rule excludes the others';
+  const description = 'show which hosts can run a VM, and which rule excludes the others';
   const command = addCommand(
     program,
     'explain <vm>',
-    about,
+    description,
     'dwcp explain vm1 --config agent.yaml',
   );
   addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
@@ -20,7 +20,9 @@ export function addExplainCommand(program: Command): void {
       rules: (await client.rules()).get(vm) ?? null,
     }));
     const fitsNowhere = hosts.every(({ refusals }) => refusals.length > 0);
-    const names = fitsNowhere ? conflict(hosts.flatMap(({ refusals }) => refusals)) : [];
+    const names = fitsNowhere
+      ? smallestConflictingRuleSet(hosts.flatMap(({ refusals }) => refusals))
+      : [];
     const last = fitsNowhere ? `\nevery host is ruled out by ${names.join(' and ')}` : '';
     printResult(options, { vm, rules, hosts, conflict: names }, describe(vm, rules, hosts) + last);
   });
@@ -34,7 +36,7 @@ function describe(vm: string, rules: VmRules | null, hosts: readonly HostVerdict
     cost.toFixed(0),
     refusals.map(({ rule, reason }) => `${rule}: ${reason}`).join('; ') || '-',
   ]);
-  const said = rules === null ? 'no rules' : describeRules(rules);
+  const rulesText = rules === null ? 'no rules' : describeRules(rules);
   const header = ['HOST', 'ELIGIBLE', 'MEMORY USE WITH VM', 'COST', 'WHY NOT'];
-  return `${vm}: ${said}\n${formatTable(header, rows)}`;
+  return `${vm}: ${rulesText}\n${formatTable(header, rows)}`;
 }

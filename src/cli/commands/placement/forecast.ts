@@ -7,9 +7,9 @@ import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../a
 import { addCommand, formatTable, printResult } from '../../output.ts';
 
 export function addForecastCommand(program: Command): void {
-  const about = 'show the expected throughput of each link over the next 30 s';
+  const description = 'show the expected throughput of each link over the next 30 s';
   const example = 'dwcp forecast host-b --config agent.yaml';
-  const command = addCommand(program, 'forecast [peer]', about, example);
+  const command = addCommand(program, 'forecast [peer]', description, example);
   addConnectionOptions(command).action(
     async (peer: string | undefined, options: ConnectionOptions) => {
       const all = await withAgent(options, (client) => client.forecasts());
@@ -30,8 +30,8 @@ export function addForecastCommand(program: Command): void {
 }
 
 function row({ peer, forecast, samples }: PeerForecast): readonly string[] {
-  const interval = (known: { readonly low: number; readonly high: number } | null): string =>
-    known === null ? 'unknown' : `${formatRate(known.low)} to ${formatRate(known.high)}`;
+  const interval = (bounds: { readonly low: number; readonly high: number } | null): string =>
+    bounds === null ? 'unknown' : `${formatRate(bounds.low)} to ${formatRate(bounds.high)}`;
   if (forecast === null) return [peer, 'unknown', 'unknown', 'unknown', '-', String(samples)];
   const { bytesPerSec, within80, within90, by } = forecast;
   return [

@@ -10,7 +10,7 @@ import { cutoverTime, msUntil } from '../../deadline.ts';
 import { diskPolicyOption } from '../../disk-options.ts';
 import { runAndFollow } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
-import { describePlan, lateMoves } from '../../plan-display.ts';
+import { describePlan, lateMigrations } from '../../plan-display.ts';
 
 export interface GoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
@@ -64,9 +64,9 @@ export function addGoalCommand(
   description: string,
   example: string,
 ): Command {
-  const about = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
+  const helpText = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
   const command = addCommand(program, usage, description, example)
-    .option('--dry-run', about)
+    .option('--dry-run', helpText)
     .addOption(diskPolicyOption())
     .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
     .option('--use-reserve', 'allow the plan to use failover capacity');
@@ -89,7 +89,7 @@ export function showAndRun(aim: PlanGoal, options: GoalOptions): Promise<void> {
     const plan = await client.proposePlan(goal);
     if (plan.goal.disks !== goal.disks) throw copiesNoDisks();
     printResult(options, { plan }, describePlan(plan, now));
-    refuseLate(plan);
+    checkPlanMeetsDeadline(plan);
     if (options.dryRun === true) refuseImpossible(plan);
     else await runAndFollow(client, options, plan.id);
   });
@@ -113,8 +113,8 @@ function refuseImpossible({ id, goal, stays }: Plan): void {
   });
 }
 
-function refuseLate(plan: Plan): void {
-  const late = lateMoves(plan);
+function checkPlanMeetsDeadline(plan: Plan): void {
+  const late = lateMigrations(plan);
   if (late.length === 0) return;
   const isUnmeasured = late.some(({ estimate }) => estimate?.basis === 'none');
   const remedy = isUnmeasured

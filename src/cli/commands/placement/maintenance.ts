@@ -80,11 +80,11 @@ async function vmsOf(client: AdminClient, host: string): Promise<readonly string
 async function requireEmpty(client: AdminClient, host: string): Promise<void> {
   // Draining again waits until this agent has applied the plan's last migration.
   await client.setDrained(host, true);
-  const left = await vmsOf(client, host);
-  if (left.length === 0) return;
+  const remainingVms = await vmsOf(client, host);
+  if (remainingVms.length === 0) return;
   throw new DwcpError(
     'ERR_DWCP_PLACEMENT',
-    `"${host}" is closed, but still has ${left.join(', ')}`,
+    `"${host}" is closed, but still has ${remainingVms.join(', ')}`,
     {
       hint: `See their state with "dwcp vm list --all". Stop them, or repeat: dwcp host drain ${host}`,
     },

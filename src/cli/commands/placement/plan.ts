@@ -4,7 +4,7 @@
  */
 import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
-import { holds } from '../../../protocols/placement/plans/plan-holds.ts';
+import { isHoldPlan } from '../../../protocols/placement/plans/plan-holds.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { formatSpan } from '../../deadline.ts';
 import { runAndFollow } from '../../follow-plan.ts';
@@ -25,20 +25,20 @@ export function addMovesCommand(program: Command): void {
   const about = 'list recent migrations of the whole cluster, and who started them';
   const command = addCommand(program, 'moves', about, 'dwcp moves --config agent.yaml');
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
-    const { moves, silent } = await withAgent(options, (client) => client.moves());
+    const { moves: migrations, silent } = await withAgent(options, (client) => client.moves());
     const header = ['VM', 'HOSTS', 'STATE', 'REQUESTED', 'BY', 'PLAN', 'MIGRATION'];
     const missing = silent.map(
       (host) => `${host} is unreachable, so its migrations are not listed`,
     );
-    const text = [formatTable(header, moves.map(moveRow)), ...missing].join('\n');
-    printResult(options, { moves, silent }, text);
+    const text = [formatTable(header, migrations.map(migrationRow)), ...missing].join('\n');
+    printResult(options, { moves: migrations, silent }, text);
   });
 }
 
-function moveRow(move: GroupMove): readonly string[] {
-  const { vm, from, to, state, ageMs, operator, planId, migrationId } = move;
-  const asked = migrationId && `${formatSpan(ageMs)} ago`;
-  const cells = [vm, `${from} -> ${to}`, state, asked, operator, planId, migrationId];
+function migrationRow(migration: GroupMove): readonly string[] {
+  const { vm, from, to, state, ageMs, operator, planId, migrationId } = migration;
+  const ageText = migrationId && `${formatSpan(ageMs)} ago`;
+  const cells = [vm, `${from} -> ${to}`, state, ageText, operator, planId, migrationId];
   return cells.map((cell) => cell ?? '-');
 }
 
@@ -48,14 +48,20 @@ function addListCommand(parent: Command): void {
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
     const plans = await withAgent(options, (client) => client.plans());
     const header = ['ID', 'GOAL', 'STATE', 'MIGRATED', 'OPERATOR'];
-    const held = plans.filter(({ isHolding }) => isHolding).map(describeHeldPlan);
-    printResult(options, plans, [formatTable(header, plans.map(row)), ...held].join('\n'));
+    const heldPlanLines = plans.filter(({ isHolding }) => isHolding).map(describeHeldPlan);
+    printResult(options, plans, [formatTable(header, plans.map(row)), ...heldPlanLines].join('\n'));
   });
 }
 
-function row({ id, goal, state, moves, operator }: Plan): readonly string[] {
-  const moved = moves.filter((move) => move.state === 'moved').length;
-  return [id, describeGoal(goal), state, `${moved} of ${moves.length}`, operator ?? '-'];
+function row({ id, goal, state, moves: migrations, operator }: Plan): readonly string[] {
+  const migratedCount = migrations.filter((migration) => migration.state === 'moved').length;
+  return [
+    id,
+    describeGoal(goal),
+    state,
+    `${migratedCount} of ${migrations.length}`,
+    operator ?? '-',
+  ];
 }
 
 function addRunCommand(parent: Command): void {
@@ -72,12 +78,12 @@ function addStopCommand(parent: Command): void {
   const command = addCommand(parent, 'stop <id>', about, 'dwcp plan stop 7f3a --config agent.yaml');
   addConnectionOptions(command).action(async (id: string, options: ConnectionOptions) => {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
-    const left = plan.moves.filter(({ state }) => state === 'moving').length;
+    const runningCount = plan.moves.filter(({ state }) => state === 'moving').length;
     const fate =
-      holds(plan) && !plan.isCutOver
+      isHoldPlan(plan) && !plan.isCutOver
         ? 'held migrations are cancelled'
         : 'running migrations continue';
-    const text = `plan ${id} is stopped; ${left} ${fate}`;
+    const text = `plan ${id} is stopped; ${runningCount} ${fate}`;
     printResult(options, plan, text);
   });
 }

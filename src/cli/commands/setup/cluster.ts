@@ -59,7 +59,7 @@ function addSetupOptions(command: Command): Command {
     .option(
       '--allow <path>',
       "let domains from other hosts use this directory or device, besides libvirt's storage pools; repeatable",
-      (path, earlier: readonly string[] = []) => [...earlier, path],
+      (path, earlierPaths: readonly string[] = []) => [...earlierPaths, path],
     )
     .option('--config <file>', `the configuration to write (${CONFIG_DEFAULTS})`);
 }

@@ -40,8 +40,8 @@ async function namesOf(kind: NameKind, config: string | undefined): Promise<read
         for (const { vm } of await client.definedVms()) names.add(vm);
       }
     };
-    const late = new Promise((resolve) => setTimeout(resolve, NAMES_WITHIN_MS).unref());
-    return Promise.race([ask(), late]);
+    const timeout = new Promise((resolve) => setTimeout(resolve, NAMES_WITHIN_MS).unref());
+    return Promise.race([ask(), timeout]);
   }).catch(() => {});
   return [...names].sort();
 }

@@ -74,7 +74,7 @@ export function addMuseumCommand(sim: Command): void {
         shrinkMs:
           options.shrink === true ? parseCount(options.shrinkMs, 60_000, '--shrink-ms') : null,
         onSeed: ({ id }, seeds) => bar?.update(done, { id, seeds }),
-        onFind: out === undefined ? null : (_, replay) => keep(out, replay),
+        onFind: out === undefined ? null : (_, replay) => saveReplay(out, replay),
         onBug: (report) => {
           done += 1;
           bar?.update(done, { id: report.id, seeds: 0 });
@@ -84,7 +84,7 @@ export function addMuseumCommand(sim: Command): void {
       });
       bar?.stop();
       const { missed, seedsToFind, shrink, wallMs } = summary;
-      const found = `${chosen.length - missed.length} of ${chosen.length} bugs found`;
+      const bugCountText = `${chosen.length - missed.length} of ${chosen.length} bugs found`;
       const smaller =
         shrink === null
           ? []
@@ -93,7 +93,7 @@ export function addMuseumCommand(sim: Command): void {
             ];
       const lines = [
         ...missed.map((id) => `MISSED ${id}`),
-        `${found}, median of medians ${seedsToFind ?? 'none'} seeds, ${wallMs} ms`,
+        `${bugCountText}, median of medians ${seedsToFind ?? 'none'} seeds, ${wallMs} ms`,
       ];
       printResult(options, summary, [...lines, ...smaller].join('\n'));
       if (!summary.ok) process.exitCode = 1;
@@ -141,9 +141,9 @@ function describe(report: BugReport): string {
   ].join('\n');
 }
 
-function keep(folder: string, replay: Replay): void {
-  mkdirSync(folder, { recursive: true });
-  const file = join(folder, `dwcp-replay-${replay.bug}-${replay.seed}.json`);
+function saveReplay(directory: string, replay: Replay): void {
+  mkdirSync(directory, { recursive: true });
+  const file = join(directory, `dwcp-replay-${replay.bug}-${replay.seed}.json`);
   writeFileSync(file, `${JSON.stringify(replay)}\n`);
 }
 

@@ -135,7 +135,11 @@ function addReplayCommand(sim: Command): void {
       const same = sameTrace ? 'the same events' : 'other events';
       const outcome = reproduced ? 'the same outcome' : 'another outcome';
       const summary = [describeSeed({ ...document, replay: null }), `${same}, ${outcome}`];
-      printResult(options, document, [...summary, ...misfit(result.fit)].join('\n'));
+      printResult(
+        options,
+        document,
+        [...summary, ...describeReplayMismatch(result.fit)].join('\n'),
+      );
       if (!result.ok) process.exitCode = 1;
     });
 }
@@ -201,9 +205,9 @@ function addCheckCommand(sim: Command): void {
       const { checkHistory } = await loadTools();
       const maxMs = parseCount(options.maxMs, 10_000, '--max-ms');
       const verdict = checkHistory(checker, readText(file), { file, maxMs });
-      const witness =
+      const counterexampleText =
         verdict.witness === null ? '' : `\n${JSON.stringify(verdict.witness, null, 2)}`;
-      printResult(options, verdict, `${verdict.verdict}${witness}`);
+      printResult(options, verdict, `${verdict.verdict}${counterexampleText}`);
       if (!verdict.ok) process.exitCode = 1;
     });
 }
@@ -212,7 +216,7 @@ function addCheckCommand(sim: Command): void {
  * Returns a line that counts the random draws in which a replay differed from its recording, as
  * happens after a code change. Empty if there were none.
  */
-function misfit(fit: ReplayFit | null): readonly string[] {
+function describeReplayMismatch(fit: ReplayFit | null): readonly string[] {
   if (fit === null || fit.missing + fit.unused + fit.newLabels.length === 0) return [];
   const { missing, unused, newLabels } = fit;
   return [
@@ -249,22 +253,27 @@ function showBar(seeds: number, { json }: JsonOption): SingleBar | null {
 function describeSeed(report: SeedReport): string {
   const { seed, ok, events, simulatedMs, wallMs, violation, difference, traceHash } = report;
   const head = `seed ${seed}: ${ok ? 'ok' : 'FAILED'}, ${events} events, ${simulatedMs} simulated ms`;
-  const found = violation === null ? [] : [`  ${violation.checker}: ${violation.message}`];
+  const violationLines = violation === null ? [] : [`  ${violation.checker}: ${violation.message}`];
   const differs =
     difference === null ? [] : [`  two runs differ at event ${JSON.stringify(difference)}`];
   const again =
     report.replay === null
       ? []
       : [`  npx dwcp sim replay ${report.replay}`, `  npx dwcp sim shrink ${report.replay}`];
-  return [`${head} in ${wallMs} ms, trace ${traceHash}`, ...found, ...differs, ...again].join('\n');
+  return [
+    `${head} in ${wallMs} ms, trace ${traceHash}`,
+    ...violationLines,
+    ...differs,
+    ...again,
+  ].join('\n');
 }
 
-function writeReplay(folder: string, replay: Replay): string {
-  mkdirSync(folder, { recursive: true });
+function writeReplay(directory: string, replay: Replay): string {
+  mkdirSync(directory, { recursive: true });
   const name = basename(replay.scenario)
     .replace(/\.[cm]?js$/, '')
     .replace(/[^A-Za-z0-9-]/g, '-');
-  const file = join(folder, `dwcp-replay-${name}-${replay.seed}.json`);
+  const file = join(directory, `dwcp-replay-${name}-${replay.seed}.json`);
   writeFileSync(file, `${JSON.stringify(replay)}\n`);
   return file;
 }

@@ -5,68 +5,68 @@ import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
 import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { Remarks } from '../../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import {
   type ArrivalFacts,
   type ArrivalRam,
-  arrivalNote,
   chooseArrivalRam,
+  describeArrivalRam,
 } from '../../../protocols/libvirt/direct/arrival-ram.ts';
 import {
   deviceObstacle,
   totalMemoryBytes,
   usesBackingDirectory,
 } from '../../../protocols/libvirt/direct/backing.ts';
-import { readRamTerms } from '../../../protocols/libvirt/direct/terms.ts';
+import { readRamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
-type Admitted = Pick<ArrivalFacts, 'live' | 'definition'>;
+type AdmittedXml = Pick<ArrivalFacts, 'live' | 'definition'>;
 
 export interface ChosenRam extends ArrivalRam {
-  readonly remarks: Remarks;
+  readonly remarks: MigrationWarnings;
 }
 
 /** Chooses the RAM of a host's arriving domains, and never promises the same space twice. */
-export class RamArrivals {
+export class IncomingRamAllocator {
   readonly #host: Host;
   /** The domains whose QEMUs are starting. Afterwards their files claim the space. */
-  readonly #starting = new Set<{ readonly name: string; readonly sizeBytes: number }>();
+  readonly #startingDomains = new Set<{ readonly name: string; readonly sizeBytes: number }>();
 
   constructor(host: Host) {
     this.#host = host;
   }
 
   /** Throws if the domain needs RAM that this host lacks. */
-  choose(admitted: Admitted, { launch }: GuestDescription): ChosenRam {
-    const source = readRamTerms(launch);
+  choose(admitted: AdmittedXml, { launch }: GuestDescription): ChosenRam {
+    const source = readRamParameters(launch);
     const chosen = chooseArrivalRam({ ...admitted, source, destination: this.#offer() });
-    const note = arrivalNote(chosen, source);
+    const note = describeArrivalRam(chosen, source);
     const leavesDirectPath = chosen.change === 'loses' && source.ramLayout !== null;
-    const remarks = {
+    const warnings = {
       warnings: [],
       notes: note === null ? [] : [note],
       honoured: [],
       ...(leavesDirectPath && { streamReason: 'its RAM is not shared at the destination' }),
     };
-    return { ...chosen, remarks };
+    return { ...chosen, remarks: warnings };
   }
 
   /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */
   *reserving<T>(
-    admitted: Admitted,
+    admitted: AdmittedXml,
     description: GuestDescription,
     start: (ram: ChosenRam) => Steps<T>,
   ): Steps<T> {
     const chosen = this.choose(admitted, description);
     const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.live) };
-    if (usesBackingDirectory(chosen.live)) this.#starting.add(claim);
+    if (usesBackingDirectory(chosen.live)) this.#startingDomains.add(claim);
     try {
       return yield* start(chosen);
     } finally {
-      this.#starting.delete(claim);
+      this.#startingDomains.delete(claim);
     }
   }
 
@@ -74,7 +74,7 @@ export class RamArrivals {
     const host = this.#host;
     // In this order, a file that QEMU creates meanwhile counts twice rather than not at all.
     let reservedBytes = 0;
-    for (const { name, sizeBytes } of this.#starting) {
+    for (const { name, sizeBytes } of this.#startingDomains) {
       const qemu = host.findQemu(name);
       const created = qemu === null ? null : host.ram.find(qemu.pid);
       reservedBytes += Math.max(0, sizeBytes - (created?.sizeBytes ?? 0));
@@ -113,7 +113,7 @@ export function receiveDirectly(
   options: IncomingOptions,
 ): ArrivingMemory | null {
   const { launch, memoryBytes } = options.description;
-  const { ramLayout } = readRamTerms(launch);
+  const { ramLayout } = readRamParameters(launch);
   if (ramLayout === null || deviceObstacle(domain) !== null) return null;
   const shared = ram.find(pid);
   if (shared?.layout !== ramLayout || shared.sizeBytes !== memoryBytes) return null;

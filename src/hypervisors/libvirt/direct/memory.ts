@@ -7,29 +7,29 @@ import type {
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import { checkMayGain, deviceObstacle } from '../../../protocols/libvirt/direct/backing.ts';
-import type { RamTerms } from '../../../protocols/libvirt/direct/terms.ts';
-import { unholdable } from '../../../protocols/migration/unholdable.ts';
+import { checkMayAddSharedRam, deviceObstacle } from '../../../protocols/libvirt/direct/backing.ts';
+import type { RamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
+import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import { talk } from '../../vmm/run-dialogue.ts';
-import { DirectDomainOutgoing, type DirectParts, type OpenDevices } from './outgoing.ts';
+import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { type DirectDependencies, DirectDomainOutgoing, type OpenDevices } from './outgoing.ts';
 
 export interface DescribedRam {
-  readonly launch: RamTerms;
+  readonly launch: RamParameters;
   /** The size of the shared RAM with its memory modules, if it is offered for the direct path. */
   readonly memoryBytes: number | null;
 }
 
 export class DomainMemory {
-  readonly #parts: DirectParts;
+  readonly #dependencies: DirectDependencies;
   #path: MemoryPath | null;
 
   /** A domain that is arriving on the direct path needs no probe, which would delay its verification. */
-  constructor(parts: DirectParts, arrivesDirectly: boolean) {
+  constructor(dependencies: DirectDependencies, arrivesDirectly: boolean) {
     this.#path = arrivesDirectly ? { dataPath: 'direct', reason: null } : null;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   /** The data path as of the last `describe`. */
@@ -37,22 +37,22 @@ export class DomainMemory {
     return this.#path;
   }
 
-  *describe(domain: XmlElement, wishes: MigrationRequestOptions): Steps<DescribedRam> {
-    const { ram, process } = this.#parts;
-    const { hold = false, sharedRam, mayGoDirect = () => true } = wishes;
-    if (sharedRam) checkMayGain(domain);
+  *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<DescribedRam> {
+    const { ram, process } = this.#dependencies;
+    const { hold = false, sharedRam, mayGoDirect: mayUseDirectPath = () => true } = options;
+    if (sharedRam) checkMayAddSharedRam(domain);
     const shared = ram.find(process.reference.pid);
-    const nesting = yield* talk(process, nestingObstacle());
+    const nesting = yield* dialogueSteps(process, nestingObstacle());
     const obstacle =
       shared === null
         ? 'its RAM is not shared'
         : (deviceObstacle(domain) ??
           nesting ??
           (yield* call<string | null>((done) => ram.obstacle(process, done))));
-    const facts = { obstacle, isFlagOn: mayGoDirect, mayPostcopy: false, prepared: null };
+    const facts = { obstacle, isFlagOn: mayUseDirectPath, mayPostcopy: false, prepared: null };
     this.#path = chooseDataPath(facts).memory;
     const { reason } = this.#path;
-    if (hold && reason !== null) throw unholdable(process.reference.name, reason);
+    if (hold && reason !== null) throw cannotHoldError(process.reference.name, reason);
     const offered = reason === null ? shared : null;
     return {
       launch: {
@@ -67,9 +67,9 @@ export class DomainMemory {
   }
 
   *openDirect(options: OutgoingOptions, openDevices: OpenDevices): Steps<OutgoingMigration> {
-    const { process } = this.#parts;
-    const mayNest = yield* talk(process, checkNestingAtStart(process.reference.name));
-    const outgoing = new DirectDomainOutgoing(this.#parts, options, mayNest);
+    const { process } = this.#dependencies;
+    const mayNest = yield* dialogueSteps(process, checkNestingAtStart(process.reference.name));
+    const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mayNest);
     return yield* call<OutgoingMigration>((done) => outgoing.open(openDevices, done));
   }
 }

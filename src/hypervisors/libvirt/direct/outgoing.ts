@@ -28,11 +28,11 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
-import { unlessLost } from '../../vmm/direct/lost-ram.ts';
+import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
 
-export interface DirectParts {
+export interface DirectDependencies {
   readonly ram: DomainRam;
   readonly clock: Clock;
   readonly process: DomainQemu;
@@ -46,23 +46,23 @@ export type OpenDevices = (
 
 export class DirectDomainOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath = { dataPath: 'direct', reason: null };
-  readonly #parts: DirectParts;
+  readonly #dependencies: DirectDependencies;
   readonly #options: OutgoingOptions;
   readonly #region: RamRegion;
   readonly #rounds: PageRounds;
   readonly #runner: MachineRunner<DirectTag, DirectInput, DirectEffect>;
   readonly #pending = new PendingRequests();
-  #opened: OutgoingMigration | null = null;
+  #deviceMigration: OutgoingMigration | null = null;
   #carrier: DeviceCarrier | null = null;
   #onDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
-  constructor(parts: DirectParts, options: OutgoingOptions, mayNest: boolean) {
-    const { ram, clock, process } = parts;
+  constructor(dependencies: DirectDependencies, options: OutgoingOptions, mayNest: boolean) {
+    const { ram, clock, process } = dependencies;
     const { name, pid } = process.reference;
     const offer = readEndpoint(options.endpoint).memory;
     const tracked = ram.track(pid);
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#options = options;
     this.#region = tracked.region;
     this.#rounds = new PageRounds(
@@ -86,26 +86,26 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   open(openDevices: OpenDevices, done: Completion<OutgoingMigration>): void {
     const openCarrier = (options: CarrierOptions): Carrier => {
-      this.#carrier = this.#parts.ram.openCarrier(options, () => {
+      this.#carrier = this.#dependencies.ram.openCarrier(options, () => {
         this.#runner.send({ type: 'paused' });
         this.#onDrained?.();
       });
       return this.#carrier;
     };
     openDevices(openCarrier, (outcome) => {
-      if (outcome.ok) this.#opened = outcome.value;
+      if (outcome.ok) this.#deviceMigration = outcome.value;
       else this.#close();
       done(outcome.ok ? succeeded(this) : outcome);
     });
   }
 
   get #devices(): OutgoingMigration {
-    assert(this.#opened !== null, 'the migration is open');
-    return this.#opened;
+    assert(this.#deviceMigration !== null, 'the migration is open');
+    return this.#deviceMigration;
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(this.#unlessLost(done));
+    this.#rounds.round(this.#failIfRamTruncated(done));
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -163,7 +163,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   #close(): void {
     this.#runner.send({ type: 'close' });
     this.#rounds.close();
-    this.#pending.cancel(this.#parts.process.reference.name, this.#parts.ram.host);
+    this.#pending.cancel(this.#dependencies.process.reference.name, this.#dependencies.ram.host);
   }
 
   #perform(effect: DirectEffect): void {
@@ -176,13 +176,13 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       case 'round':
         return this.round(answer('round'));
       case 'lastRound':
-        return this.#rounds.lastRound(this.#unlessLost(answer('lastRound')));
+        return this.#rounds.lastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':
         return this.#carrier?.release();
       case 'throttle':
-        return this.#parts.process.throttle(effect, answer(effect.tag));
+        return this.#dependencies.process.throttle(effect, answer(effect.tag));
       case 'liftThrottle':
-        return this.#parts.process.liftThrottle();
+        return this.#dependencies.process.liftThrottle();
       case 'fail':
         return this.#options.onFailure(effect.error);
       case 'done':
@@ -202,10 +202,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       done(outcome.ok ? succeeded(undefined) : outcome);
     };
     this.#onDrained = () => once(succeeded(undefined));
-    this.#parts.process.execute('transaction', { actions: [] }, once);
+    this.#dependencies.process.execute('transaction', { actions: [] }, once);
   }
 
-  #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
-    return unlessLost(this.#region, this.#parts.process.reference.name, done);
+  #failIfRamTruncated(done: Completion<RoundReport>): Completion<RoundReport> {
+    return failIfRamTruncated(this.#region, this.#dependencies.process.reference.name, done);
   }
 }

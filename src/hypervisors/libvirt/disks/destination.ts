@@ -9,17 +9,20 @@ import type {
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { RecordedImages } from '../../../ports/vmm/disk-images.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
-import { refuseUnnamed } from '../../../protocols/libvirt/disks/checks.ts';
+import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { withImages } from '../../../protocols/libvirt/disks/placement.ts';
-import { refuseStale } from '../../../protocols/vmm/disks/records.ts';
+import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { isOversized } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
-import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
-import { type PreparationParts, prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
+import { concernsDestination, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import {
+  type PreparationDependencies,
+  prepareWithDisks,
+} from '../../vmm/disks/prepare-incoming.ts';
 
 export interface ArrivingDisks {
   readonly host: DomainDiskHost;
@@ -35,36 +38,44 @@ export type Placement = (domain: XmlElement) => XmlElement;
 
 /** Opens the images, lets `prepare` start QEMU on them, and adds the disks to what it returns. */
 export function* receiveDisks(
-  parts: ArrivingDisks,
+  dependencies: ArrivingDisks,
   options: IncomingOptions,
   prepare: (place: Placement) => Steps<IncomingGuest>,
 ): Steps<IncomingGuest> {
-  const { host, clock } = parts;
+  const { host, clock } = dependencies;
   const { contents, reserved } = host;
-  const told = options.description;
-  checkTerms(parts, readDiskTerms(told));
+  const sourceDescription = options.description;
+  checkParameters(dependencies, readDiskParameters(sourceDescription));
   const description = contents
-    ? yield* call<GuestDescription>((done) => contents.compare(told, done))
-    : told;
-  const terms = readDiskTerms(description);
-  if (!concernsDestination(terms)) return yield* prepare((domain) => domain);
-  const prepareMemory: PreparationParts['prepareMemory'] = (images, done) =>
+    ? yield* call<GuestDescription>((done) => contents.compare(sourceDescription, done))
+    : sourceDescription;
+  const diskParameters = readDiskParameters(description);
+  if (!concernsDestination(diskParameters)) return yield* prepare((domain) => domain);
+  const prepareMemory: PreparationDependencies['prepareMemory'] = (images, done) =>
     runSteps(
       clock,
       prepare((domain) => withImages(domain, images)),
       done,
     );
-  const preparation = { host, clock, terms, options, reserved, keepsPaths: true, prepareMemory };
+  const preparation = {
+    host,
+    clock,
+    parameters: diskParameters,
+    options,
+    reserved,
+    keepsPaths: true,
+    prepareMemory,
+  };
   return yield* call((done: Completion<IncomingGuest>) => prepareWithDisks(preparation, done));
 }
 
 /** The dry run. Returns what the disks would take of the data directory. */
 export function* checkDisks(
-  parts: ArrivingDisks,
+  dependencies: ArrivingDisks,
   description: GuestDescription,
 ): Steps<DiskSpace | null> {
-  const { checkTargets } = parts.host;
-  checkTerms(parts, readDiskTerms(description));
+  const { checkTargets } = dependencies.host;
+  checkParameters(dependencies, readDiskParameters(description));
   return checkTargets
     ? yield* call<DiskSpace | null>((done) => checkTargets(description, done))
     : null;
@@ -72,20 +83,23 @@ export function* checkDisks(
 
 /** Throws if the domain names an image that it migrated away from, or that arrived only partly. */
 export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): void {
-  refuseStale(records, diskFilesOf(domain));
+  checkImagesCurrent(records, diskFilesOf(domain));
 }
 
-function checkTerms({ host, domain, allow }: ArrivingDisks, terms: DiskTerms): void {
-  refuseUnnamed(domain, terms);
-  const images = terms.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
+function checkParameters(
+  { host, domain, allow }: ArrivingDisks,
+  diskParameters: DiskParameters,
+): void {
+  checkDisksBelongToDomain(domain, diskParameters);
+  const images = diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
     const file = target ?? sourceFile;
     const limitBytes = isOversized(file, { format, sizeBytes }, host.files) ? sizeBytes : null;
     const isDevice = host.files.isDevice(file);
     return { sourceFile, file, format, isDevice, limitBytes, backingFiles: [] };
   });
   const placed = withImages(domain, images);
-  if (terms.copied.some(({ target }) => target !== null)) allow(placed);
+  if (diskParameters.copied.some(({ target }) => target !== null)) allow(placed);
   // The backing files of a copied disk are used only if they have no record.
-  const copied = terms.copied.map(({ file }) => file);
-  refuseStale(host.records, diskFilesOf(domain, copied));
+  const copied = diskParameters.copied.map(({ file }) => file);
+  checkImagesCurrent(host.records, diskFilesOf(domain, copied));
 }

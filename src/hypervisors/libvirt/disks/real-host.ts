@@ -4,18 +4,18 @@ import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DiskContents, DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
-import { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { giveImage } from '../../image-files.ts';
+import { chownImage } from '../../image-files.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
-import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
+import { filesOf, findLostFiles, refuseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { describeFiles } from '../../vmm/disks/contents/named-files.ts';
-import { HASH_WITHIN_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
+import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
 import { commandLine } from '../../vmm/find-process.ts';
-import { drivesIn } from '../../vmm/inventory.ts';
+import { parseDrives } from '../../vmm/inventory.ts';
 
 /** libvirtd gives this directory to the user that it runs QEMU as. */
 const QEMU_HOME = '/var/lib/libvirt/qemu';
@@ -31,12 +31,12 @@ export function realDomainDiskHost(
       disks.openWriter(target, digestKey, (opened) => {
         // With dynamic_ownership = 0 libvirt does not do this. If it fails, QEMU names the file.
         if (opened.ok && !target.hasMedium)
-          attempt(() => giveImage(target.file, statSync(QEMU_HOME)));
+          attempt(() => chownImage(target.file, statSync(QEMU_HOME)));
         done(opened);
       }),
     reserved,
     disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
-    contents: CONTENTS,
+    contents: REAL_DISK_CONTENTS,
     checkTargets: (description, done) =>
       complete(() => checkTargets(host.dataDir, description, [...reserved], true), done),
   };
@@ -49,20 +49,20 @@ function privateDirectoryOf(pid: number): string {
   return key === undefined ? QEMU_HOME : dirname(key);
 }
 
-const CONTENTS: DiskContents = {
-  describe: ({ pid, blocks, terms, declared }, done) =>
+const REAL_DISK_CONTENTS: DiskContents = {
+  describe: ({ pid, blocks, parameters, declared }, done) =>
     complete(async () => {
-      const drives = drivesIn(blocks, '/');
-      const lost = findLost(drives, pid, '/');
+      const drives = parseDrives(blocks, '/');
+      const lost = findLostFiles(drives, pid, '/');
       for (const drive of drives)
-        if (drive.medium) refuseLost(drive, filesOf(drive.medium, '/'), lost, []);
-      const source = { drives, args: commandLine(pid), folder: '/', pid, lost };
+        if (drive.medium) refuseLostFiles(drive, filesOf(drive.medium, '/'), lost, []);
+      const source = { drives, args: commandLine(pid), workingDirectory: '/', pid, lost };
       // Every release that knows domains compares these files, so no expectation is passed on.
       return await describeFiles(
-        { ...source, sharedDisks: declared, disks: terms },
-        new RemarkList(),
+        { ...source, sharedDisks: declared, disks: parameters },
+        new WarningCollector(),
       );
     }, done),
   compare: (description, done) =>
-    complete(() => requireSameFiles(description, HASH_WITHIN_MS.migration), done),
+    complete(() => requireSameFiles(description, HASH_TIMEOUT_MS.migration), done),
 };

@@ -12,7 +12,7 @@ import type {
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
 import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
@@ -24,20 +24,20 @@ import {
   disksOf,
   nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { ask } from '../../../protocols/vmm/dialogue.ts';
-import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
+import { runCommand } from '../../../protocols/vmm/dialogue.ts';
+import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import { NO_DISKS, readDiskTerms, toldDisk } from '../../vmm/disk-terms.ts';
+import { NO_DISKS, pickDiskDescription, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
-import { drivesIn } from '../../vmm/inventory.ts';
-import { talk } from '../../vmm/run-dialogue.ts';
-import { reactivating } from './reactivation.ts';
+import { parseDrives } from '../../vmm/inventory.ts';
+import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { withDiskReactivation } from './reactivation.ts';
 
-export interface DomainDisksParts {
+export interface DomainDisksDependencies {
   readonly host: DomainDiskHost;
   readonly clock: Clock;
   readonly monitor: Pick<QemuProcess, 'execute'>;
@@ -46,17 +46,17 @@ export interface DomainDisksParts {
 }
 
 export class DomainDisks extends GuestDisks {
-  readonly #parts: DomainDisksParts;
+  readonly #dependencies: DomainDisksDependencies;
 
-  constructor(parts: DomainDisksParts) {
-    const { host, monitor, pid } = parts;
+  constructor(dependencies: DomainDisksDependencies) {
+    const { host, monitor, pid } = dependencies;
     super({
-      ...parts,
+      ...dependencies,
       process: null,
-      host: reactivating(host, monitor),
+      host: withDiskReactivation(host, monitor),
       kernel: host.disksOf(pid),
     });
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   /**
@@ -66,27 +66,33 @@ export class DomainDisks extends GuestDisks {
   *describe(
     domain: XmlElement,
     places: readonly string[],
-    wishes: DiskCopyOptions,
+    options: DiskCopyOptions,
   ): Steps<DescribedLaunch> {
-    const { host, monitor, pid } = this.#parts;
+    const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
-    const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
+    const hasChoices = Object.keys(options.diskChoices ?? {}).length > 0;
     if (disks.length === 0 && !hasChoices) return { launch: { disks: NO_DISKS }, disks: [] };
     const declared = declaredFiles(domain, places);
-    const blocks = yield* talk(monitor, ask('query-block'));
+    const blocks = yield* dialogueSteps(monitor, runCommand('query-block'));
     const source = { process: monitor, files: host.files, declared: new Set(declared) };
-    const found = yield* findDisks({ ...source, drives: namedDrives(blocks, disks) }, wishes);
-    const terms = withinXml(found, domain, declared);
-    refuseLeftBehind(domain, terms);
-    if (terms.copied.length > 0)
-      refuseCheckpoints(terms, nodesIn(yield* talk(monitor, ask('query-named-block-nodes'))));
+    const found = yield* findDisks({ ...source, drives: namedDrives(blocks, disks) }, options);
+    const diskParameters = restrictFilesToXml(found, domain, declared);
+    refuseLeftBehind(domain, diskParameters);
+    if (diskParameters.copied.length > 0)
+      refuseCheckpoints(
+        diskParameters,
+        parseBlockNodes(yield* dialogueSteps(monitor, runCommand('query-named-block-nodes'))),
+      );
     const { contents } = host;
     const files =
       contents &&
       (yield* call<GuestDescription['launch']>((done) =>
-        contents.describe({ pid, blocks, terms, declared }, done),
+        contents.describe({ pid, blocks, parameters: diskParameters, declared }, done),
       ));
-    return { launch: { ...files, disks: terms }, disks: terms.copied.map(toldDisk) };
+    return {
+      launch: { ...files, disks: diskParameters },
+      disks: diskParameters.copied.map(pickDiskDescription),
+    };
   }
 
   override openOutgoing(
@@ -111,7 +117,7 @@ export function imagesOf(domain: XmlElement, places: readonly string[]): readonl
 }
 
 export function sharedImagesOf(migration: GuestDescription | OutgoingOptions): readonly string[] {
-  return readDiskTerms(migration).shared.map(({ file }) => file);
+  return readDiskParameters(migration).shared.map(({ file }) => file);
 }
 
 function declaredFiles(domain: XmlElement, places: readonly string[]): readonly string[] {
@@ -121,7 +127,7 @@ function declaredFiles(domain: XmlElement, places: readonly string[]): readonly 
 
 /** QEMU's drives under libvirt's names. Firmware is left out, because QEMU's stream carries it. */
 function namedDrives(blocks: unknown, disks: readonly DomainDisk[]): readonly DriveDefinition[] {
-  const unmatched = new Set(drivesIn(blocks, '/'));
+  const unmatched = new Set(parseDrives(blocks, '/'));
   return disks.flatMap(({ name, file }) => {
     const drive = [...unmatched].find(
       ({ medium }) => medium !== null && imageFile(medium.file) === file,
@@ -133,19 +139,19 @@ function namedDrives(blocks: unknown, disks: readonly DomainDisk[]): readonly Dr
 }
 
 /** Tells the destination of the declared files too, and of no backing file that the XML lacks. */
-function withinXml(
-  { copied, shared }: DiskTerms,
+function restrictFilesToXml(
+  { copied, shared }: DiskParameters,
   domain: XmlElement,
   declared: readonly string[],
-): DiskTerms {
-  const named = new Set(diskFilesOf(domain));
+): DiskParameters {
+  const domainDiskFiles = new Set(diskFilesOf(domain));
   const unlisted = declared.filter(
     (file) => ![...copied, ...shared].some((disk) => disk.file === file),
   );
   return {
     copied: copied.map((disk) => ({
       ...disk,
-      bases: disk.bases.filter(({ file }) => named.has(file)),
+      bases: disk.bases.filter(({ file }) => domainDiskFiles.has(file)),
     })),
     shared: [...shared, ...unlisted.map((file) => ({ file, inode: null }))],
   };

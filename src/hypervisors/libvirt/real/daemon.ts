@@ -12,7 +12,7 @@ import type {
 } from '../../../ports/libvirt/daemon.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { promised } from '../../../util/promised.ts';
+import { toPromise } from '../../../util/promised.ts';
 import { readPools } from '../../libvirt-pools.ts';
 import { rootOf, socketsFor } from './installation.ts';
 import { startKeeper } from './keeper.ts';
@@ -23,7 +23,7 @@ import {
   bytes,
   domain,
   int,
-  malformed,
+  malformedMessageError,
   optional,
   parameters,
   text,
@@ -70,7 +70,7 @@ const ERRORS = { noDomain: 42, invalidOperation: 55, unsupportedOperation: 84 } 
 const UNDEFINE_FLAGS = 1 | 8 | 64;
 const NO_FLAGS = int(0);
 const NO_COOKIE = bytes(new Uint8Array());
-const OFF: DomainState = { state: 'off', pausedBy: null };
+const OFF_STATE: DomainState = { state: 'off', pausedBy: null };
 const STATES: Readonly<Record<number, DomainState['state']>> = {
   1: 'running',
   3: 'paused',
@@ -92,23 +92,23 @@ const PAUSED_BY: Readonly<Record<number, DomainState['pausedBy']>> = {
 };
 
 export function libvirtDaemon(path: string): LibvirtDaemon {
-  const wrap: Wrap<LibvirtConnection> = (channel, socket) =>
-    withPoolVolumes(connectionOn(channel, socket), poolsOn(channel, path));
+  const wrap: ChannelWrapper<LibvirtConnection> = (channel, socket) =>
+    withPoolVolumes(createLibvirtConnection(channel, socket), createPoolAccess(channel, path));
   return { connect: (done) => openChannel(path, wrap, done) };
 }
 
 /** Connects to libvirtd, and completes with what `wrap` makes of the channel. */
-export function openChannel<T>(path: string, wrap: Wrap<T>, done: Completion<T>): void {
+export function openChannel<T>(path: string, wrap: ChannelWrapper<T>, done: Completion<T>): void {
   connectToFirst(socketsFor(path).filter(existsSync), path, wrap, done);
 }
 
-type Wrap<T> = (channel: RpcChannel, socket: Socket) => T;
+type ChannelWrapper<T> = (channel: RpcChannel, socket: Socket) => T;
 
 /** A daemon that no longer runs may have left its socket behind. */
 function connectToFirst<T>(
   paths: readonly string[],
   configured: string,
-  wrap: Wrap<T>,
+  wrap: ChannelWrapper<T>,
   done: Completion<T>,
 ): void {
   const [path = configured, ...others] = paths;
@@ -116,7 +116,7 @@ function connectToFirst<T>(
   const refuse = (error: Error): void =>
     others.length > 0
       ? connectToFirst(others, configured, wrap, done)
-      : done(failed(unreachable(path, error)));
+      : done(failed(libvirtUnreachableError(path, error)));
   socket.once('error', refuse).once('connect', () => {
     socket.off('error', refuse);
     const channel = new RpcChannel(socket);
@@ -129,13 +129,17 @@ function connectToFirst<T>(
 
 function open(channel: RpcChannel, done: Completion<void>): void {
   // Asking for the kinds of authentication is what lets root past polkit.
-  channel.call(request('authList', [], nothing), (listed) => {
-    if (!listed.ok) done(listed);
-    else channel.call(request('open', [optional(text('qemu:///system')), NO_FLAGS], nothing), done);
+  channel.call(request('authList', [], ignoreReply), (authListReply) => {
+    if (!authListReply.ok) done(authListReply);
+    else
+      channel.call(
+        request('open', [optional(text('qemu:///system')), NO_FLAGS], ignoreReply),
+        done,
+      );
   });
 }
 
-function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
+function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtConnection {
   const ask = <T>(done: Completion<T>, ...call: Parameters<typeof request<T>>): void =>
     channel.call(request(...call), done);
   let isKept = false;
@@ -160,17 +164,18 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
     lookup: (name, done) =>
       ask(done, 'lookup', [text(name)], readDomain, { [ERRORS.noDomain]: null }),
     state: (id, done) =>
-      ask(done, 'state', [domain(id), NO_FLAGS], readState, { [ERRORS.noDomain]: OFF }),
+      ask(done, 'state', [domain(id), NO_FLAGS], readState, { [ERRORS.noDomain]: OFF_STATE }),
     xml: (id, flags, done) => ask(done, 'xml', [domain(id), int(flags)], (reply) => reply.text()),
     isPersistent: (id, done) => ask(done, 'isPersistent', [domain(id)], isSet),
     define: (xml, done) => ask(done, 'define', [text(xml)], readDomain),
-    undefine: (id, done) => ask(done, 'undefine', [domain(id), int(UNDEFINE_FLAGS)], nothing),
-    start: (id, done) => ask(done, 'start', [domain(id), NO_FLAGS], nothing),
-    resume: (id, done) => ask(done, 'resume', [domain(id)], nothing),
-    shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], nothing),
-    destroy: (id, done) => ask(done, 'destroy', [domain(id)], nothing),
+    undefine: (id, done) => ask(done, 'undefine', [domain(id), int(UNDEFINE_FLAGS)], ignoreReply),
+    start: (id, done) => ask(done, 'start', [domain(id), NO_FLAGS], ignoreReply),
+    resume: (id, done) => ask(done, 'resume', [domain(id)], ignoreReply),
+    shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], ignoreReply),
+    destroy: (id, done) => ask(done, 'destroy', [domain(id)], ignoreReply),
     autostart: (id, done) => ask(done, 'autostart', [domain(id)], isSet),
-    setAutostart: (id, isOn, done) => ask(done, 'setAutostart', [domain(id), int(+isOn)], nothing),
+    setAutostart: (id, isOn, done) =>
+      ask(done, 'setAutostart', [domain(id), int(+isOn)], ignoreReply),
     qmp: (id, command, args, done) => channel.call(qmpCall(id, command, args), done),
     hasJob: (id, done) =>
       ask(done, 'jobInfo', [domain(id)], isSet, {
@@ -180,7 +185,7 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
         // An incoming migration has no statistics.
         [ERRORS.unsupportedOperation]: true,
       }),
-    abortJob: (id, done) => ask(done, 'abortJob', [domain(id)], nothing),
+    abortJob: (id, done) => ask(done, 'abortJob', [domain(id)], ignoreReply),
     begin: (id, flags, done) =>
       ask(done, 'begin', [domain(id), parameters({}), int(flags)], (reply) => ({
         cookie: reply.bytes(),
@@ -188,39 +193,39 @@ function connectionOn(channel: RpcChannel, socket: Socket): LibvirtConnection {
       })),
     prepare: (phase, done) => ask(done, 'prepare', argsOf(phase), (reply) => reply.bytes()),
     perform: (id, phase, done) =>
-      ask(done, 'perform', [domain(id), optional(null), ...argsOf(phase)], nothing),
+      ask(done, 'perform', [domain(id), optional(null), ...argsOf(phase)], ignoreReply),
     finish: (name, flags, isCancelled, done) =>
       ask(
         done,
         'finish',
         [parameters({ destination_name: name }), NO_COOKIE, int(flags), int(+isCancelled)],
-        nothing,
+        ignoreReply,
       ),
     confirm: (id, flags, isCancelled, done) =>
       ask(
         done,
         'confirm',
         [domain(id), parameters({}), NO_COOKIE, int(flags), int(+isCancelled)],
-        nothing,
+        ignoreReply,
       ),
     watch: (listener, done) =>
       ask(done, 'watch', [int(0), optional(null)], (reply) => {
         listeners[reply.int()] = listener;
       }),
-    keep(label, done) {
+    startKeeper(label, done) {
       isKept = true;
       if (channel.error === null) startKeeper(socket, label, done);
       else setImmediate(done, failed(channel.error));
     },
     onClose: (listener) => channel.onClose(listener),
     // libvirtd logs an error for a connection that ends without Close. A kept one must stay open.
-    close: () => channel.close(isKept ? undefined : request('close', [], nothing)),
+    close: () => channel.close(isKept ? undefined : request('close', [], ignoreReply)),
   };
 }
 
-function poolsOn(channel: RpcChannel, socket: string): PoolAccess {
+function createPoolAccess(channel: RpcChannel, socket: string): PoolAccess {
   const ask = <T>(...call: Parameters<typeof request<T>>): Promise<T> =>
-    promised((done) => channel.call(request(...call), done));
+    toPromise((done) => channel.call(request(...call), done));
   // A pool is a name and a UUID, and a volume three texts. Both are passed back as they came.
   const handle = (reply: XdrReader): Buffer => reply.rest();
   const lookup = (pool: string): Promise<Buffer> => ask('lookupPool', [text(pool)], handle);
@@ -230,7 +235,7 @@ function poolsOn(channel: RpcChannel, socket: string): PoolAccess {
       const volume = await ask('lookupVolume', [await lookup(pool), text(name)], handle);
       return await ask('volumePath', [volume], (reply) => reply.text());
     },
-    refresh: async (pool) => await ask('refreshPool', [await lookup(pool), NO_FLAGS], nothing),
+    refresh: async (pool) => await ask('refreshPool', [await lookup(pool), NO_FLAGS], ignoreReply),
   };
 }
 
@@ -243,13 +248,13 @@ function request<T>(
   return { program: PROGRAM, procedure: PROCEDURES[name], args, read, meanings };
 }
 
-const nothing = (): void => undefined;
+const ignoreReply = (): void => undefined;
 const readDomain = (reply: XdrReader): DomainId => reply.domain();
 
 function readState(reply: XdrReader): DomainState {
   const state = STATES[reply.int()] ?? 'other';
   const hasCrashed = state === 'off' ? HAS_CRASHED[reply.int()] : undefined;
-  if (hasCrashed !== undefined) return { ...OFF, hasCrashed };
+  if (hasCrashed !== undefined) return { ...OFF_STATE, hasCrashed };
   return { state, pausedBy: state === 'paused' ? (PAUSED_BY[reply.int()] ?? 'other') : null };
 }
 
@@ -275,11 +280,11 @@ function parseAnswer(json: string): {
   try {
     return { ...JSON.parse(json) };
   } catch {
-    throw malformed('an answer of QEMU that is not JSON');
+    throw malformedMessageError('an answer of QEMU that is not JSON');
   }
 }
 
-function unreachable(path: string, cause: NodeJS.ErrnoException): DwcpError {
+function libvirtUnreachableError(path: string, cause: NodeJS.ErrnoException): DwcpError {
   const why = {
     ENOENT: 'libvirt is not installed or not running',
     ECONNREFUSED: 'libvirtd is not running',

@@ -4,13 +4,16 @@ import { readdirSync } from 'node:fs';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
 import type { DomainFile } from '../../../ports/volumes.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/pool-volumes.ts';
+import {
+  locateInPool,
+  withVolumeLocations,
+} from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { outcomeOf } from '../../../util/errors.ts';
 import { readOrNull } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { certainTextOf } from '../../vmm/find-process.ts';
+import { textOrThrow } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 /** The definitions, and the state of running domains, which has their hot-plugged disks. */
@@ -28,12 +31,12 @@ export function domainFiles(socket: string = DEFAULT_LIBVIRT_SOCKET): readonly D
   return paths
     .filter((path) => path.endsWith('.xml'))
     .flatMap((path) => {
-      const text = certainTextOf(path).trim();
+      const text = textOrThrow(path).trim();
       // libvirt too ignores a file that it cannot parse.
       const parsed = outcomeOf(() => parseXml(text));
       if (!parsed.ok) return [];
       const domain = find(parsed.value, 'domain') ?? parsed.value;
-      const located = withVolumePlaces(domain, (volume) => placeInPool(volume, pools));
+      const located = withVolumeLocations(domain, (volume) => locateInPool(volume, pools));
       return diskFilesOf(located).map((file) => ({ vm: textAt(domain, 'name') ?? '', file }));
     });
 }

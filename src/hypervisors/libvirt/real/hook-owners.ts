@@ -8,7 +8,7 @@
  */
 
 /** Has a file for each UUID, with the files and directories that are shared. Each ends in a slash. */
-export const SHARED_PLACES = 'shared';
+export const SHARED_PATHS_DIRECTORY = 'shared';
 
 /** Shell functions. They use `$pipes`, `$uuid` and `$protected`, and read the rest of the domain's XML. */
 export const OWNER_FUNCTIONS: string = String.raw`# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
@@ -28,19 +28,19 @@ with_volume_paths() {
     case $file in /*) printf '%s\n' "$file"; continue ;; esac
     while IFS= read -r place; do
       case $place in */"$file"/) dirname "$place." ;; esac
-    done < "$pipes/${SHARED_PLACES}/$uuid"
+    done < "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid"
   done
 }
 
 is_shared() {
   while IFS= read -r place; do
     case $1/ in "$place"*) return 0 ;; esac
-  done < "$pipes/${SHARED_PLACES}/$uuid"
+  done < "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid"
   return 1
 }
 
 protect_owners() {
-  [ -s "$pipes/${SHARED_PLACES}/$uuid" ] || return
+  [ -s "$pipes/${SHARED_PATHS_DIRECTORY}/$uuid" ] || return
   written_files | with_volume_paths | while IFS= read -r file; do
     is_shared "$file" && [ -f "$file" ] && [ -w "$file" ] || continue
     # libvirt counts the users of an image, and will miss this one's end. This makes it count afresh.

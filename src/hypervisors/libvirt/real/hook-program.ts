@@ -7,10 +7,10 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { OWNER_FUNCTIONS } from './hook-owners.ts';
 
 export const UUID: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
-export const QUESTIONS = 'questions';
+export const QUESTIONS_PIPE_NAME = 'questions';
 export const ALLOW = 'allow';
 /** Longer than the agent needs to find that it has no quorum. */
-const ANSWER_WITHIN_S = 30;
+const ANSWER_TIMEOUT_S = 30;
 
 /** `directory` holds the pipes. Each question is one line: `PID UUID MIGRATION NAME`. */
 export function hookProgram(directory: string, uuids: readonly string[]): string {
@@ -53,8 +53,8 @@ if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
   exec 3<>"$pipes/$$"
   # Without a reader, a write that may not block fails at once.
   printf '%s %s %s %s\\n' $$ "$uuid" "$migration" "$1" |
-    dd of="$pipes/${QUESTIONS}" bs=4096 oflag=nonblock conv=nocreat 2>/dev/null &&
-    answer=$(timeout ${ANSWER_WITHIN_S} head -n 1 <&3)
+    dd of="$pipes/${QUESTIONS_PIPE_NAME}" bs=4096 oflag=nonblock conv=nocreat 2>/dev/null &&
+    answer=$(timeout ${ANSWER_TIMEOUT_S} head -n 1 <&3)
   rm -f "$pipes/$$"
 fi
 [ "$answer" = ${ALLOW} ] && exit 0
@@ -64,6 +64,6 @@ exit 1
 }
 
 /** The UUIDs in an installed program. */
-export function uuidsIn(program: string): readonly string[] {
+export function parseGuardedUuids(program: string): readonly string[] {
   return program.split('\n').filter((line) => UUID.test(line));
 }

@@ -9,16 +9,16 @@ import type { DomainHook, HookQuestion } from '../../../ports/domains.ts';
 import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/daemon.ts';
 import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
-import { certainTextOf } from '../../vmm/find-process.ts';
-import { SHARED_PLACES } from './hook-owners.ts';
-import { ALLOW, hookProgram, QUESTIONS, uuidsIn } from './hook-program.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
+import { textOrThrow } from '../../vmm/find-process.ts';
+import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
+import { ALLOW, hookProgram, parseGuardedUuids, QUESTIONS_PIPE_NAME } from './hook-program.ts';
 import { daemonPids, isInstalled, rootOf } from './installation.ts';
 
 type Answer = (question: HookQuestion, done: Completion<void>) => void;
 
 const { O_RDWR, O_WRONLY, O_NONBLOCK, S_IXUSR } = fs.constants;
-const DAEMON_ANSWERS_WITHIN_MS = 10_000;
+const DAEMON_TIMEOUT_MS = 10_000;
 
 export function hookFileOf(socket: string): string {
   return `${rootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
@@ -38,7 +38,7 @@ export class RealHook implements DomainHook, HookState {
   readonly #guardedFile: string;
   #answer: Answer | null = null;
   #questions: Socket | null = null;
-  #reloading: Promise<void> | null = null;
+  #pendingReload: Promise<void> | null = null;
 
   constructor(socket: string, dataDir: string, daemon: LibvirtDaemon) {
     this.#socket = socket;
@@ -49,7 +49,7 @@ export class RealHook implements DomainHook, HookState {
   }
 
   guarded(): readonly string[] {
-    return uuidsIn(certainTextOf(this.#isOurs() ? this.#file : this.#guardedFile));
+    return parseGuardedUuids(textOrThrow(this.#isOurs() ? this.#file : this.#guardedFile));
   }
 
   guard(uuids: readonly string[], done: Completion<void>): void {
@@ -67,9 +67,9 @@ export class RealHook implements DomainHook, HookState {
   }
 
   keepOwners(uuid: string, places: readonly string[]): void {
-    const file = join(this.#pipes, SHARED_PLACES, uuid);
+    const file = join(this.#pipes, SHARED_PATHS_DIRECTORY, uuid);
     const text = places.map((place) => `${place.replace(/\/*$/, '/')}\n`).join('');
-    if (certainTextOf(file) === text) return;
+    if (textOrThrow(file) === text) return;
     fs.mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
     fs.writeFileSync(`${file}.new`, text);
     fs.renameSync(`${file}.new`, file);
@@ -87,7 +87,7 @@ export class RealHook implements DomainHook, HookState {
 
   /** Another agent on this machine may have installed the hook, with its own pipes. */
   #isOurs(): boolean {
-    const program = certainTextOf(this.#file);
+    const program = textOrThrow(this.#file);
     return program.includes(`pipes='${this.#pipes.replaceAll("'", "'\\''")}'\n`);
   }
 
@@ -96,22 +96,23 @@ export class RealHook implements DomainHook, HookState {
     this.#listen();
     // libvirt ignores a hook that is not executable.
     const mode = fs.statSync(this.#file, { throwIfNoEntry: false })?.mode ?? 0;
-    const before = mode & S_IXUSR ? certainTextOf(this.#file) : '';
+    const before = mode & S_IXUSR ? textOrThrow(this.#file) : '';
     const program = hookProgram(this.#pipes, uuids);
     const reloaded = join(this.#pipes, 'reloaded');
     if (before === '') fs.rmSync(reloaded, { force: true });
     if (before !== program) {
       this.#write(program);
-      const kept = new Set(uuids);
-      for (const released of uuidsIn(before).filter((uuid) => !kept.has(uuid)))
-        fs.rmSync(join(this.#pipes, SHARED_PLACES, released), { force: true });
+      const guardedUuids = new Set(uuids);
+      for (const released of parseGuardedUuids(before).filter((uuid) => !guardedUuids.has(uuid)))
+        fs.rmSync(join(this.#pipes, SHARED_PATHS_DIRECTORY, released), { force: true });
     }
     // After the hook, which must guard its domains even if the data directory is full.
     const list = uuids.join('\n');
-    if (certainTextOf(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
+    if (textOrThrow(this.#guardedFile) !== list) fs.writeFileSync(this.#guardedFile, list);
     // The file makes up for a crash between the first installation and the reload.
     if (fs.existsSync(reloaded)) return;
-    if (daemonPids(this.#socket).length > 0) await Promise.race([this.#reload(), unanswered()]);
+    if (daemonPids(this.#socket).length > 0)
+      await Promise.race([this.#reload(), rejectAfterDaemonTimeout()]);
     fs.writeFileSync(reloaded, '');
   }
 
@@ -132,28 +133,28 @@ export class RealHook implements DomainHook, HookState {
    * the signal, so this first waits until it answers.
    */
   #reload(): Promise<void> {
-    this.#reloading ??= promised<LibvirtConnection>((done) => this.#daemon.connect(done))
+    this.#pendingReload ??= toPromise<LibvirtConnection>((done) => this.#daemon.connect(done))
       .then((connection) => {
         connection.close();
         for (const pid of daemonPids(this.#socket)) process.kill(pid, 'SIGHUP');
       })
       .finally(() => {
-        this.#reloading = null;
+        this.#pendingReload = null;
       });
-    return this.#reloading;
+    return this.#pendingReload;
   }
 
   #listen(): void {
     if (this.#questions !== null || this.#answer === null) return;
-    const path = join(this.#pipes, QUESTIONS);
+    const path = join(this.#pipes, QUESTIONS_PIPE_NAME);
     if (!fs.existsSync(path)) execFileSync('mkfifo', ['-m', '600', path]);
     // Opened for writing too, so that the pipe does not end with each hook.
     const fd = fs.openSync(path, O_RDWR | O_NONBLOCK);
     this.#questions = new Socket({ fd, writable: false }).unref();
-    createInterface({ input: this.#questions }).on('line', (line) => this.#heard(line));
+    createInterface({ input: this.#questions }).on('line', (line) => this.#onLine(line));
   }
 
-  #heard(line: string): void {
+  #onLine(line: string): void {
     const [, pid, uuid = '', migration, name = ''] = /^(\d+) (\S+) (\S+) (.*)$/s.exec(line) ?? [];
     if (pid === undefined) return;
     let fd: number;
@@ -165,17 +166,17 @@ export class RealHook implements DomainHook, HookState {
     }
     const migrationId = migration === '-' ? null : (migration ?? null);
     this.#answer?.({ name, uuid, migrationId }, (outcome) => {
-      fs.write(fd, `${lineOf(outcome)}\n`, () => fs.close(fd, () => {}));
+      fs.write(fd, `${formatAnswerLine(outcome)}\n`, () => fs.close(fd, () => {}));
     });
   }
 }
 
-async function unanswered(): Promise<never> {
-  await sleep(DAEMON_ANSWERS_WITHIN_MS, undefined, { ref: false });
+async function rejectAfterDaemonTimeout(): Promise<never> {
+  await sleep(DAEMON_TIMEOUT_MS, undefined, { ref: false });
   throw new Error('libvirt does not answer, so it cannot be told to load the hook');
 }
 
-function lineOf(outcome: Outcome<void>): string {
+function formatAnswerLine(outcome: Outcome<void>): string {
   if (outcome.ok) return ALLOW;
   const { message, hint } = outcome.error;
   return `${message}. ${hint ?? ''}`.replaceAll('\n', ' ');

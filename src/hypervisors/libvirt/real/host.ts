@@ -11,14 +11,14 @@ import { DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts'
 import { systemClock } from '../../../system/clock.ts';
 import { attempt } from '../../../util/steps.ts';
 import { HOST_RECORDS } from '../../host-records.ts';
-import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-fence.ts';
+import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-control.ts';
 import { watchProgress } from '../../process-progress.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
 import { ThreadThrottle } from '../../thread-throttle.ts';
 import { textOf } from '../../vmm/find-process.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
-import { notesIn } from '../notes.ts';
+import { openDomainRecords } from '../domain-records.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { rootOf } from './installation.ts';
@@ -47,7 +47,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     clock: systemClock(),
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
-    notes: notesIn(HOST_RECORDS, join(dataDir, 'domains')),
+    notes: openDomainRecords(HOST_RECORDS, join(dataDir, 'domains')),
     snapshots: snapshotsIn(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(rootOf(socket)),
     streams: realStreams(runDirectory),
@@ -58,8 +58,8 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     watchStart: (name, onProgress) => {
       const pid = (): number | null => {
-        const found = attempt(() => findQemu(socket, name));
-        return found.ok ? (found.value?.pid ?? null) : null;
+        const qemuLookup = attempt(() => findQemu(socket, name));
+        return qemuLookup.ok ? (qemuLookup.value?.pid ?? null) : null;
       };
       return watchProgress({ pid, onProgress });
     },

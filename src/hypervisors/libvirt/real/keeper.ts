@@ -4,11 +4,11 @@ import { readFileSync, statSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { identifyProcess } from '../../process-fence.ts';
-import { allPids, certainTextOf } from '../../vmm/find-process.ts';
+import { identifyProcess } from '../../process-control.ts';
+import { allPids, textOrThrow } from '../../vmm/find-process.ts';
 
 /** The field `starttime` of /proc/PID/stat, counted from the one after the command's name. */
-const START_TICKS_AT = 19;
+const START_TICKS_FIELD_INDEX = 19;
 /** The environment variable that holds a keeper's label. */
 const LABEL = 'DWCP_KEEPER_OF';
 
@@ -21,8 +21,8 @@ export function keeperLabel(dataDir: string, domain: string): string {
 export function findKeepers(label: string): readonly ProcessId[] {
   const isKeeper = (pid: number): boolean =>
     // The name comes first, because reading the environment of a process that hangs may block.
-    certainTextOf(`/proc/${pid}/comm`) === 'sleep\n' &&
-    certainTextOf(`/proc/${pid}/environ`).split('\0').includes(`${LABEL}=${label}`);
+    textOrThrow(`/proc/${pid}/comm`) === 'sleep\n' &&
+    textOrThrow(`/proc/${pid}/environ`).split('\0').includes(`${LABEL}=${label}`);
   return allPids()
     .filter(isKeeper)
     .flatMap((pid) => identifyProcess(pid) ?? []);
@@ -48,7 +48,9 @@ export function startKeeper(socket: Socket, label: string, done: Completion<Proc
     const { pid } = keeper;
     if (pid === undefined) return;
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    const startTicks = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[START_TICKS_AT]);
+    const startTicks = Number(
+      stat.slice(stat.lastIndexOf(')') + 2).split(' ')[START_TICKS_FIELD_INDEX],
+    );
     setImmediate(done, succeeded({ pid, startTicks }));
   } catch (cause) {
     fail(cause);

@@ -5,10 +5,10 @@ import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/lib
 import { writtenFiles } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { complete } from '../../../util/promised.ts';
-import { isThere } from '../../failed-reads.ts';
+import { pathExists } from '../../failed-reads.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
-import { HostLibvirt, type LocalLibvirtParts } from '../local-libvirt.ts';
+import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
 import { hasSocket, rootOf } from './installation.ts';
 import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
 import { activeDomains } from './running-domains.ts';
@@ -23,7 +23,7 @@ export function realLocalLibvirt(
     libvirt,
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
   driver: Omit<
-    LocalLibvirtParts,
+    LocalLibvirtDependencies,
     'isPresent' | 'isSaved' | 'wasActive' | 'checkFiles' | 'activeDomains'
   >,
 ): LocalLibvirt {
@@ -31,8 +31,8 @@ export function realLocalLibvirt(
   return new HostLibvirt({
     ...driver,
     isPresent: () => hasLibvirt(libvirt),
-    isSaved: (name) => isThere(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
-    wasActive: (name) => isThere(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+    isSaved: (name) => pathExists(`${rootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    wasActive: (name) => pathExists(`${rootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     activeDomains: (paths, done) => complete(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
     checkFiles: (name, spec, done) =>

@@ -9,9 +9,9 @@ import type {
   UnmetNeed,
 } from '../../../ports/vmm/needs.ts';
 import { QEMU_USER } from '../../../protocols/libvirt/needs.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { textOf } from '../../vmm/find-process.ts';
-import { isHostNeed, unmetAmong, unmetByHost } from '../../vmm/host/needs.ts';
+import { findUnmetNeeds, isHostNeed, unmetByHost } from '../../vmm/host/needs.ts';
 import { openChannel } from './daemon.ts';
 import { hookFileOf } from './hook.ts';
 import { rootOf } from './installation.ts';
@@ -20,7 +20,7 @@ import { LibvirtResources } from './resources.ts';
 export function realFindUnmet(socket: string): FindUnmet {
   return (needs, done) =>
     complete(async () => {
-      const libvirt = await promised<LibvirtResources>((opened) =>
+      const libvirt = await toPromise<LibvirtResources>((opened) =>
         openChannel(socket, (channel) => new LibvirtResources(channel), opened),
       );
       return findUnmet(needs, libvirt, socket).finally(() => libvirt.close());
@@ -32,16 +32,16 @@ async function findUnmet(
   libvirt: LibvirtResources,
   socket: string,
 ): Promise<readonly UnmetNeed[]> {
-  const ofLibvirt = needs.filter((need): need is LibvirtNeed => !isHostNeed(need));
-  const unmet = await unmetAmong(ofLibvirt, (need) => libvirt.find(need));
+  const libvirtNeeds = needs.filter((need): need is LibvirtNeed => !isHostNeed(need));
+  const unmet = await findUnmetNeeds(libvirtNeeds, (need) => libvirt.find(need));
   // A libvirt in a container has other files and interfaces than the agent.
   if (rootOf(socket) !== '') return unmet;
-  const ofHost = await unmetByHost([
+  const unmetHostNeeds = await unmetByHost([
     ...(await withQemuUser(needs.filter(isHostNeed), libvirt)),
     ...libvirt.bridges,
   ]);
-  const isUncertain = ofHost.length > 0 && (await hasSiteHook(socket));
-  return [...unmet, ...ofHost.map((each) => ({ ...each, isUncertain }))];
+  const isUncertain = unmetHostNeeds.length > 0 && (await hasSiteHook(socket));
+  return [...unmet, ...unmetHostNeeds.map((each) => ({ ...each, isUncertain }))];
 }
 
 async function withQemuUser(
@@ -57,12 +57,12 @@ async function withQemuUser(
 
 /** Sites use hooks to activate volumes and to create bridges just before QEMU starts. */
 async function hasSiteHook(socket: string): Promise<boolean> {
-  const own = hookFileOf(socket);
-  const directory = dirname(own);
+  const hookFile = hookFileOf(socket);
+  const directory = dirname(hookFile);
   for (const name of ['../qemu', ...(await readdir(directory).catch(() => []))]) {
     const file = join(directory, name);
     if (
-      file !== own &&
+      file !== hookFile &&
       (await access(file, constants.X_OK).then(
         () => true,
         () => false,

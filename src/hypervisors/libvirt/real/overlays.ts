@@ -6,13 +6,13 @@
 import { stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
-import { staleDomain } from '../../../protocols/vms/domains/boot.ts';
+import { staleDomainError } from '../../../protocols/vms/domains/boot.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
 import {
   directoriesOf,
+  findNewerOverlayAmong,
   type Listing,
   listImages,
-  newerOverlayIn,
 } from '../../vmm/disks/images/overlays.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
@@ -34,7 +34,7 @@ export async function refuseUnknownOverlays(
   for (const disk of disks) {
     const refuse = (file: string): never => {
       const what = `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`;
-      throw staleDomain(vm, what);
+      throw staleDomainError(vm, what);
     };
     for (const { file, modifiedMs } of await overlaysOn(disk, listImages)) {
       // A backup tool may use one name every night, so the name alone proves nothing.
@@ -43,35 +43,35 @@ export async function refuseUnknownOverlays(
     }
     // `unused` covers only the disk's own directory, so elsewhere only later writes count.
     const others = directories.filter((directory) => directory !== dirname(resolve(disk)));
-    const elsewhere = await newerOverlayIn(others, disk);
+    const elsewhere = await findNewerOverlayAmong(others, disk);
     if (elsewhere !== null) refuse(elsewhere);
   }
 }
 
 /** Runs one search at a time, so that storage that hangs blocks only one of Node's threads. */
 export class RealOverlaySearch implements OverlaySearch {
-  readonly #found = new Map<string, readonly DomainOverlay[]>();
-  readonly #waiting = new Map<string, readonly string[]>();
+  readonly #overlaysByVm = new Map<string, readonly DomainOverlay[]>();
+  readonly #pendingSearches = new Map<string, readonly string[]>();
   readonly #listings = new Map<string, { readonly modifiedMs: number; readonly images: Listing }>();
   #listedAtMs = 0;
   #isSearching = false;
 
   found(name: string): readonly DomainOverlay[] | undefined {
-    return this.#found.get(name);
+    return this.#overlaysByVm.get(name);
   }
 
   search(name: string, disks: readonly string[]): void {
-    this.#waiting.set(name, disks);
+    this.#pendingSearches.set(name, disks);
     if (!this.#isSearching) void this.#searchAll();
   }
 
   async #searchAll(): Promise<void> {
     this.#isSearching = true;
-    for (const [name, disks] of this.#waiting) {
-      this.#waiting.delete(name);
+    for (const [name, disks] of this.#pendingSearches) {
+      this.#pendingSearches.delete(name);
       const found = disks.length > 0 && (await this.#overlaysOn(disks).catch(() => null));
-      if (found) this.#found.set(name, found);
-      else this.#found.delete(name);
+      if (found) this.#overlaysByVm.set(name, found);
+      else this.#overlaysByVm.delete(name);
     }
     this.#isSearching = false;
   }

@@ -15,9 +15,9 @@ import {
 import type { PathUse } from '../../../protocols/libvirt/allow/vocabulary.ts';
 import { fileOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import {
+  checkVolumePath,
+  locateInPool,
   type PoolVolume,
-  placeInPool,
-  refuseOtherPath,
   volumeOf,
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { attributeAt, descendants, find, findAll, textAt } from '../../../protocols/libvirt/xml.ts';
@@ -52,11 +52,11 @@ export function peerXmlCheck({
   const checkVolume = (vm: string, volume: PoolVolume): string | null => {
     const pool = readPools(HOST_FILES, root).find(({ name }) => name === volume.pool);
     if (!pool?.type) throw unknownPool(vm, volume);
-    const place = placeInPool(volume, [pool]);
+    const place = locateInPool(volume, [pool]);
     // The connection to libvirt confirms the path of a LUN.
     if (place === null) return volume.file ?? `${pool.path}/${volume.name}`;
     if ('file' in place) {
-      refuseOtherPath(volume, place.file);
+      checkVolumePath(volume, place.file);
       return place.file;
     }
     for (const server of pool.servers) checkServer(vm, server, policy);

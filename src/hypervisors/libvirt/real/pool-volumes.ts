@@ -5,13 +5,13 @@
 import { normalize } from 'node:path';
 import type { LibvirtConnection } from '../../../ports/libvirt/daemon.ts';
 import {
+  checkVolumePath,
+  locateInPool,
   type Pool,
   type PoolVolume,
-  placeInPool,
-  refuseOtherPath,
-  type VolumePlace,
+  type VolumeLocation,
   volumesOf,
-  withVolumePlaces,
+  withVolumeLocations,
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { formatXml, parseXml } from '../../../protocols/libvirt/xml.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -36,14 +36,18 @@ export function withPoolVolumes(libvirt: LibvirtConnection, access: PoolAccess):
     ...libvirt,
     xml: (id, flags, done) =>
       libvirt.xml(id, flags, (read) => {
-        if (read.ok && hasVolumes(read.value)) complete(() => placed(read.value, access), done);
+        if (read.ok && hasVolumes(read.value))
+          complete(() => resolveVolumeLocations(read.value, access), done);
         else done(read);
       }),
     begin: (id, flags, done) =>
-      libvirt.begin(id, flags, (begun) => {
-        if (!begun.ok || !hasVolumes(begun.value.xml)) return done(begun);
+      libvirt.begin(id, flags, (beginOutcome) => {
+        if (!beginOutcome.ok || !hasVolumes(beginOutcome.value.xml)) return done(beginOutcome);
         complete(
-          async () => ({ ...begun.value, xml: await placed(begun.value.xml, access) }),
+          async () => ({
+            ...beginOutcome.value,
+            xml: await resolveVolumeLocations(beginOutcome.value.xml, access),
+          }),
           done,
         );
       }),
@@ -60,17 +64,20 @@ function hasVolumes(xml: string): boolean {
 }
 
 /** Asks libvirt only about LUNs, because it names no volume of a pool that is down. */
-async function placed(xml: string, access: PoolAccess): Promise<string> {
+async function resolveVolumeLocations(xml: string, access: PoolAccess): Promise<string> {
   const domain = parseXml(xml);
   const pools = access.pools();
   const keyOf = ({ pool, name }: PoolVolume): string => `${pool}/${name}`;
-  const luns = new Map<string, VolumePlace>();
-  for (const volume of volumesOf(domain).filter((each) => placeInPool(each, pools) === null)) {
+  const luns = new Map<string, VolumeLocation>();
+  for (const volume of volumesOf(domain).filter((each) => locateInPool(each, pools) === null)) {
     const file = await access.pathOf(volume).catch(() => null);
     if (file !== null) luns.set(keyOf(volume), { file });
   }
   return formatXml(
-    withVolumePlaces(domain, (each) => placeInPool(each, pools) ?? luns.get(keyOf(each)) ?? null),
+    withVolumeLocations(
+      domain,
+      (each) => locateInPool(each, pools) ?? luns.get(keyOf(each)) ?? null,
+    ),
   );
 }
 
@@ -84,6 +91,6 @@ async function findVolumes(xml: string, access: PoolAccess): Promise<void> {
       .pathOf(volume)
       .catch(() => access.refresh(volume.pool).then(() => access.pathOf(volume)))
       .catch(() => null);
-    if (path !== null) refuseOtherPath(volume, normalize(path));
+    if (path !== null) checkVolumePath(volume, normalize(path));
   }
 }

@@ -6,27 +6,27 @@ import { openDeviceGate } from '../../../native.ts';
 import type { DeviceCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { passThrough } from '../../vmm/carrier.ts';
 import { thisTrackingHost, trackingProblem } from '../../vmm/direct/host-tracking.ts';
-import { directObstacle } from '../../vmm/direct/obstacle.ts';
+import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
 import {
-  byId,
+  compareById,
   destinationRam,
   MEMFD,
   type RamFile,
   sendsMemfd,
-  sizeOfAll,
+  totalSizeBytes,
   trackRam,
 } from '../../vmm/direct/ram-files.ts';
 import { lastScanMs } from '../../vmm/direct/scan-time.ts';
 import { isTouchedBy } from '../../vmm/direct/touched-pages.ts';
 import { linkOf, textOf } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { HUGETLBFS } from '../../vmm/ram-arguments.ts';
 import { backingDirectory, backingPath, TMPFS } from './backing-directory.ts';
 
@@ -40,19 +40,19 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
   return {
     host: nativePageHost,
     find(pid) {
-      const found = attempt(() => ramFiles(pid));
-      if (!found.ok || found.value.length === 0) return null;
-      const layout = found.value.map(({ id, sizeBytes }) => `${id}=${sizeBytes}`).join();
-      return { layout, sizeBytes: sizeOfAll(found.value) };
+      const ramFilesOutcome = attempt(() => ramFiles(pid));
+      if (!ramFilesOutcome.ok || ramFilesOutcome.value.length === 0) return null;
+      const layout = ramFilesOutcome.value.map(({ id, sizeBytes }) => `${id}=${sizeBytes}`).join();
+      return { layout, sizeBytes: totalSizeBytes(ramFilesOutcome.value) };
     },
     obstacle(process, done) {
       const ask = <T>(command: string, args = {}): Promise<T> =>
-        promised<unknown>((answered) => process.execute(command, args, answered)) as Promise<T>;
+        toPromise<unknown>((answered) => process.execute(command, args, answered)) as Promise<T>;
       const { pid } = process.reference;
       complete(async () => {
         const files = ramFiles(pid);
-        const unfit = await whyUnfit({ ask }, files);
-        return unfit ?? (await directObstacle({ ask }, pid, { files }, directUnderKvm));
+        const unfit = await unsuitableRamReason({ ask }, files);
+        return unfit ?? (await findDirectPathObstacle({ ask }, pid, { files }, directUnderKvm));
       }, done);
     },
     track: (pid) => trackRam(pid, ramFiles(pid)),
@@ -85,10 +85,13 @@ function ramFiles(pid: number): readonly RamFile[] {
     const id = RAM_FILE.exec(basename(linkOf(file.path)))?.[1];
     return id === undefined ? [] : [{ ...file, id }];
   });
-  return named.sort(byId);
+  return named.sort(compareById);
 }
 
-async function whyUnfit(qmp: QmpAsker, files: readonly RamFile[]): Promise<string | null> {
+async function unsuitableRamReason(
+  qmp: QmpClient,
+  files: readonly RamFile[],
+): Promise<string | null> {
   const backends = await qmp.ask<readonly { share?: boolean; size: number }[]>('query-memdev');
   const sizes = (all: readonly number[]): string => all.toSorted().join();
   const isWhole = sizes(backends.map(({ size }) => size)) === sizes(files.map((f) => f.sizeBytes));
@@ -113,7 +116,7 @@ function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarri
     openDeviceGate({ listenPath, onwardPath }, ({ type, message }) => {
       if (type === 'paused') return onPaused();
       // Once the device state is on its way, libvirt reports how the migration ended.
-      if (!isReleased) options.onFailure(unfollowed(message));
+      if (!isReleased) options.onFailure(streamRelayError(message));
     }),
   );
   if (!gate.ok) {
@@ -133,7 +136,7 @@ function openCarrier(options: CarrierOptions, onPaused: () => void): DeviceCarri
   };
 }
 
-function unfollowed(why: string): DwcpError {
+function streamRelayError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot relay QEMU's migration stream: ${why}`, {
     hint: "See the domain's log in /var/log/libvirt/qemu on both hosts. If it happens again, turn the flag direct-memory off.",
   });

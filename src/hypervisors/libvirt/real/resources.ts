@@ -5,7 +5,7 @@ import type { HostNeed, LibvirtNeed, Platform } from '../../../ports/vmm/needs.t
 import { attributeAt, findAll, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { promised } from '../../../util/promised.ts';
+import { toPromise } from '../../../util/promised.ts';
 import type { Finding } from '../../vmm/host/needs.ts';
 import { PROGRAM } from './daemon.ts';
 import type { RpcChannel } from './rpc.ts';
@@ -43,7 +43,7 @@ export class LibvirtResources {
 
   /** Rejects if libvirtd gives no answer, which proves nothing about the need. */
   async find(need: LibvirtNeed): Promise<Finding> {
-    const why = await this.#whyNot(need).catch((error: unknown) => {
+    const why = await this.#unmetReason(need).catch((error: unknown) => {
       if (error instanceof DwcpError && error.code === 'ERR_DWCP_GUEST_STATE')
         return `is not available (${error.message})`;
       throw error;
@@ -68,7 +68,7 @@ export class LibvirtResources {
     });
   }
 
-  async #whyNot(need: LibvirtNeed): Promise<string | null> {
+  async #unmetReason(need: LibvirtNeed): Promise<string | null> {
     switch (need.kind) {
       case 'network':
       case 'pool': {
@@ -125,7 +125,7 @@ export class LibvirtResources {
   ): Promise<Buffer> {
     const meanings = Object.fromEntries(harmless.map((error) => [error, Buffer.alloc(0)]));
     const call = { program: PROGRAM, procedure: PROCEDURES[name], args, meanings };
-    return promised((done) =>
+    return toPromise((done) =>
       this.#channel.call<Buffer>({ ...call, read: (reply) => reply.rest() }, done),
     );
   }

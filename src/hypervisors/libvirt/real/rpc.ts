@@ -1,7 +1,7 @@
 /** Calls, replies and events of libvirt's RPC on one socket. `daemon.ts` knows the procedures. */
 import type { Duplex } from 'node:stream';
 import { type Completion, DwcpError, failed, outcomeOf } from '../../../util/errors.ts';
-import { int, malformed, XdrReader } from './xdr.ts';
+import { int, malformedMessageError, XdrReader } from './xdr.ts';
 
 const HEADER_BYTES = 28;
 /** libvirt's own limit. */
@@ -20,7 +20,7 @@ export interface Call<T> {
   readonly meanings?: Readonly<Record<number, T>> | undefined;
 }
 
-interface Pending {
+interface PendingCall {
   readonly call: Call<unknown>;
   readonly done: Completion<unknown>;
 }
@@ -30,27 +30,29 @@ export class RpcChannel {
   readEvent: (program: number, procedure: number, body: XdrReader) => (() => void) | null = () =>
     null;
   readonly #socket: Duplex;
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new Map<number, PendingCall>();
   readonly #closeListeners: ((error: DwcpError) => void)[] = [];
   #parts: Buffer[] = [];
   #bufferedBytes = 0;
   #neededBytes = 4;
   #serial = 0;
-  #ended: { readonly error: DwcpError; readonly isLost: boolean } | null = null;
+  #closeReason: { readonly error: DwcpError; readonly isLost: boolean } | null = null;
 
   constructor(socket: Duplex) {
     this.#socket = socket;
     socket.on('data', (part: Buffer) => this.#receive(part));
-    socket.on('error', (error) => this.#end(closed(`failed: ${error.message}`), true));
-    socket.on('close', () => this.#end(closed('was closed by libvirtd'), true));
+    socket.on('error', (error) =>
+      this.#end(connectionClosedError(`failed: ${error.message}`), true),
+    );
+    socket.on('close', () => this.#end(connectionClosedError('was closed by libvirtd'), true));
   }
 
   get error(): DwcpError | null {
-    return this.#ended?.error ?? null;
+    return this.#closeReason?.error ?? null;
   }
 
   call<T>(call: Call<T>, done: Completion<T>): void {
-    const refusal = this.error ?? (this.#pending.size < PENDING_MAX ? null : tooMany());
+    const refusal = this.error ?? (this.#pending.size < PENDING_MAX ? null : tooManyCallsError());
     if (refusal !== null) {
       setImmediate(done, failed<T>(refusal));
       return;
@@ -63,21 +65,21 @@ export class RpcChannel {
   }
 
   onClose(listener: (error: DwcpError) => void): void {
-    if (this.#ended === null) this.#closeListeners.push(listener);
-    else if (this.#ended.isLost) setImmediate(listener, this.#ended.error);
+    if (this.#closeReason === null) this.#closeListeners.push(listener);
+    else if (this.#closeReason.isLost) setImmediate(listener, this.#closeReason.error);
   }
 
   /** `last` asks libvirtd to close its side first. It is sent only if no other call is pending. */
   close(last?: Call<unknown>): void {
-    const lingers = last !== undefined && this.#ended === null && this.#pending.size === 0;
+    const lingers = last !== undefined && this.#closeReason === null && this.#pending.size === 0;
     if (lingers) this.call(last, () => {});
     this.#closeListeners.length = 0;
-    this.#end(closed('was closed by the agent'), false, lingers);
+    this.#end(connectionClosedError('was closed by the agent'), false, lingers);
   }
 
   #end(error: DwcpError, isLost: boolean, lingers = false): void {
-    if (this.#ended !== null) return;
-    this.#ended = { error, isLost };
+    if (this.#closeReason !== null) return;
+    this.#closeReason = { error, isLost };
     // `end` would shut the connection down for a keeper too.
     if (lingers) setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
     else this.#socket.destroy();
@@ -93,10 +95,10 @@ export class RpcChannel {
     this.#bufferedBytes += part.length;
     if (this.#bufferedBytes < this.#neededBytes) return;
     let rest = Buffer.concat(this.#parts);
-    while (this.#ended === null) {
+    while (this.#closeReason === null) {
       this.#neededBytes = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
       if (this.#neededBytes < HEADER_BYTES || this.#neededBytes > MESSAGE_BYTES_MAX) {
-        this.#giveUp(malformed(`a message of ${this.#neededBytes} bytes`));
+        this.#giveUp(malformedMessageError(`a message of ${this.#neededBytes} bytes`));
       } else if (rest.length >= this.#neededBytes) {
         const message = new XdrReader(rest.subarray(4, this.#neededBytes));
         rest = rest.subarray(this.#neededBytes);
@@ -122,7 +124,7 @@ export class RpcChannel {
     if (kind === KIND.event) return this.readEvent(program, procedure, message);
     const pending = this.#pending.get(serial);
     if (kind !== KIND.reply || pending?.call.procedure !== procedure) {
-      throw malformed('a reply to no call');
+      throw malformedMessageError('a reply to no call');
     }
     const { call, done } = pending;
     const value = status === 0 ? call.read(message) : readRefusal(message, call);
@@ -138,7 +140,7 @@ function readRefusal(body: XdrReader, { meanings = {} }: Call<unknown>): unknown
   return new DwcpError('ERR_DWCP_GUEST_STATE', `libvirt: ${message}`);
 }
 
-const closed = (how: string): DwcpError =>
-  new DwcpError('ERR_DWCP_CLOSED', `the connection to libvirtd ${how}`);
-const tooMany = (): DwcpError =>
+const connectionClosedError = (reason: string): DwcpError =>
+  new DwcpError('ERR_DWCP_CLOSED', `the connection to libvirtd ${reason}`);
+const tooManyCallsError = (): DwcpError =>
   new DwcpError('ERR_DWCP_LIMIT', `libvirtd has not answered ${PENDING_MAX} calls`);

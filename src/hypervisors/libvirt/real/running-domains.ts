@@ -7,33 +7,36 @@ import type { ActiveDomain } from '../../../ports/domains.ts';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
 import type { WrittenDisk } from '../../../ports/vmm/disk-images.ts';
 import { writtenDisks } from '../../../protocols/libvirt/definition.ts';
-import { placeInPool, withVolumePlaces } from '../../../protocols/libvirt/disks/pool-volumes.ts';
+import {
+  locateInPool,
+  withVolumeLocations,
+} from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { escapeXml, find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
-import { identifyProcess } from '../../process-fence.ts';
-import { certainTextOf } from '../../vmm/find-process.ts';
+import { identifyProcess } from '../../process-control.ts';
+import { textOrThrow } from '../../vmm/find-process.ts';
 import { rootOf } from './installation.ts';
 
 /** If some storage hangs, disks are compared by their paths alone. */
 const ALIASES_WITHIN_MS = 2_000;
 
 /** One look at the disks at a time, so that storage that hangs blocks only one of Node's threads. */
-let looking: Promise<unknown> | null = null;
+let pendingDiskScan: Promise<unknown> | null = null;
 
 /** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
 export function findQemu(socket: string, name: string, uuid?: string): ProcessId | null {
   // libvirt escapes the name of this file as if it were XML.
-  const pid = Number(certainTextOf(join(stateDirectory(socket), `${escapeXml(name)}.pid`)));
+  const pid = Number(textOrThrow(join(stateDirectory(socket), `${escapeXml(name)}.pid`)));
   if (!(pid > 0)) return null;
-  const args = certainTextOf(`/proc/${pid}/cmdline`);
+  const args = textOrThrow(`/proc/${pid}/cmdline`);
   if (!args.includes(`guest=${name.replaceAll(',', ',,')},`)) return null;
   const isMeant =
     uuid === undefined ||
     args.includes(`\0-uuid\0${uuid}\0`) ||
     // With <hwuuid>, QEMU is given another UUID than the domain's.
-    certainTextOf(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
+    textOrThrow(join(stateDirectory(socket), `${name}.xml`)).includes(`<uuid>${uuid}</uuid>`);
   return isMeant ? identifyProcess(pid) : null;
 }
 
@@ -44,15 +47,15 @@ export async function activeDomains(
 ): Promise<readonly ActiveDomain[]> {
   const domains = await readDomains(socket);
   if (domains.length === 0) return domains;
-  const late = delay(ALIASES_WITHIN_MS, domains, { ref: false });
-  while (looking !== null) {
-    if ((await Promise.race([looking, late])) === domains) return domains;
+  const timeoutFallback = delay(ALIASES_WITHIN_MS, domains, { ref: false });
+  while (pendingDiskScan !== null) {
+    if ((await Promise.race([pendingDiskScan, timeoutFallback])) === domains) return domains;
   }
   const named = namedBy(paths, domains).finally(() => {
-    looking = null;
+    pendingDiskScan = null;
   });
-  looking = named;
-  return await Promise.race([named, late]);
+  pendingDiskScan = named;
+  return await Promise.race([named, timeoutFallback]);
 }
 
 async function readDomains(socket: string): Promise<readonly ActiveDomain[]> {
@@ -70,7 +73,7 @@ async function readDomains(socket: string): Promise<readonly ActiveDomain[]> {
     if (!domain) continue;
     const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];
     if (findQemu(socket, name) === null) continue;
-    const located = withVolumePlaces(domain, (volume) => placeInPool(volume, pools));
+    const located = withVolumeLocations(domain, (volume) => locateInPool(volume, pools));
     domains.push({ name, uuid, disks: writtenDisks(located) });
   }
   return domains;
@@ -95,9 +98,9 @@ async function namedBy(
 /** The same for every name of a file or device. */
 async function nodeOf(location: string): Promise<string> {
   if (!location.startsWith('/')) return location;
-  const found = await stat(location, { bigint: true }).catch(() => null);
-  if (found === null) return location;
-  return found.isBlockDevice() ? `${found.rdev}` : `${found.dev} ${found.ino}`;
+  const stats = await stat(location, { bigint: true }).catch(() => null);
+  if (stats === null) return location;
+  return stats.isBlockDevice() ? `${stats.rdev}` : `${stats.dev} ${stats.ino}`;
 }
 
 function stateDirectory(socket: string): string {

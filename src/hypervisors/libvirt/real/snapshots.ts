@@ -4,9 +4,9 @@ import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { isThere } from '../../failed-reads.ts';
+import { pathExists } from '../../failed-reads.ts';
 import type { RpcChannel } from './rpc.ts';
 import { domain, int, text, type XdrReader } from './xdr.ts';
 
@@ -25,7 +25,7 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
     procedure: number,
     args: readonly Buffer[],
     read: (reply: XdrReader) => T,
-  ): Promise<T> => promised((done) => channel.call({ program, procedure, args, read }, done));
+  ): Promise<T> => toPromise((done) => channel.call({ program, procedure, args, read }, done));
   const readAll = async (id: DomainId): Promise<readonly Snapshot[]> => {
     const snapshots: Snapshot[] = [];
     for (const kind of ['snapshot', 'checkpoint'] as const) {
@@ -74,8 +74,8 @@ export function snapshotsIn(directory: string): SnapshotStore {
   };
   return {
     has: (uuid) => {
-      const found = attempt(() => isThere(pathOf(uuid)));
-      return !found.ok || found.value;
+      const existsOutcome = attempt(() => pathExists(pathOf(uuid)));
+      return !existsOutcome.ok || existsOutcome.value;
     },
     read: (uuid, done) => complete(() => readFile(pathOf(uuid), 'utf8').then(JSON.parse), done),
     write: (uuid, snapshots, done) =>

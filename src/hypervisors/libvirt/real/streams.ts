@@ -1,9 +1,9 @@
 /** The real implementation of `DomainStreams`, on the QEMU driver's carrier and feeder. */
 import type { DomainStreams, StreamedVm } from '../../../ports/libvirt/host.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
@@ -20,9 +20,9 @@ export function realStreams(runDirectory: string): DomainStreams {
   };
 }
 
-function monitorOf(vm: StreamedVm): QmpAsker {
+function monitorOf(vm: StreamedVm): QmpClient {
   return {
     ask: <T>(command: string, args: QmpArguments = {}) =>
-      promised<unknown>((done) => vm.execute(command, args, done)) as Promise<T>,
+      toPromise<unknown>((done) => vm.execute(command, args, done)) as Promise<T>,
   };
 }

@@ -41,7 +41,7 @@ export function parameters(values: Readonly<Record<string, string>>): Buffer {
   return Buffer.concat([int(pairs.length), ...typed]);
 }
 
-export function malformed(what: string): DwcpError {
+export function malformedMessageError(what: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', `libvirtd sent ${what}`, {
     hint: 'Check that libvirt.socket names the socket of libvirtd or virtqemud.',
   });
@@ -89,12 +89,13 @@ export class XdrReader {
   /** Each item takes some bytes, so a false count ends with the message. */
   list<T>(item: () => T): T[] {
     const items: T[] = [];
-    for (let left = this.int(); left > 0; left -= 1) items.push(item());
+    for (let remaining = this.int(); remaining > 0; remaining -= 1) items.push(item());
     return items;
   }
 
   #take(count: number): Buffer {
-    if (count < 0 || this.#at + count > this.#data.length) throw malformed('a truncated message');
+    if (count < 0 || this.#at + count > this.#data.length)
+      throw malformedMessageError('a truncated message');
     this.#at += count;
     return this.#data.subarray(this.#at - count, this.#at);
   }

@@ -2,8 +2,8 @@
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type DriveDefinition, idOf } from '../../vmm/definition.ts';
-import { filesOf, findLost, refuseLost } from '../../vmm/disks/contents/lost-files.ts';
-import { folderOf } from '../../vmm/find-process.ts';
+import { filesOf, findLostFiles, refuseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { workingDirectoryOf } from '../../vmm/find-process.ts';
 
 /**
  * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,
@@ -15,15 +15,15 @@ export function checkDisks(
   pid: number,
   lost: readonly string[] = [],
 ): void {
-  const folder = folderOf(pid);
-  const lostNow = findLost(drives, pid, folder);
+  const workingDirectory = workingDirectoryOf(pid);
+  const lostNow = findLostFiles(drives, pid, workingDirectory);
   const sharedFiles = new Set([...shared].map(imageFile));
   for (const drive of drives) {
     const { name, medium } = drive;
     if (medium === null) continue;
-    const files = filesOf(medium, folder);
+    const files = filesOf(medium, workingDirectory);
     const [file = ''] = files;
-    refuseLost(drive, files, lostNow, lost);
+    refuseLostFiles(drive, files, lostNow, lost);
     if (medium.isReadOnly || sharedFiles.has(file)) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',

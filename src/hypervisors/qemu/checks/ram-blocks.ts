@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 /** The size in bytes of each of QEMU's RAM blocks, by name. */
 export type RamBlocks = Readonly<Record<string, number>>;
@@ -17,7 +17,7 @@ const RESIZABLE = '/rom@etc/';
 const schema = z.record(z.string(), z.number());
 
 /** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
-export async function readRamBlocks(qmp: QmpAsker): Promise<RamBlocks> {
+export async function readRamBlocks(qmp: QmpClient): Promise<RamBlocks> {
   const command = { 'command-line': 'info ramblock' };
   const table =
     (await qmp.ask<string>('human-monitor-command', command).catch(nullIfRefused)) ?? '';
@@ -40,11 +40,11 @@ export function asRamBlocks(value: unknown): RamBlocks {
  * Throws `ERR_DWCP_INCOMPATIBLE` if a block's size differs. A block that only one side has is
  * accepted, because it may not be migrated at all.
  */
-export function checkRamBlocks(vm: string, wanted: RamBlocks, found: RamBlocks): void {
-  for (const [name, here] of Object.entries(found)) {
-    const there = wanted[name] ?? here;
-    if (there === here) continue;
-    const what = `the QEMU RAM block ${name} of "${vm}" has ${there} bytes at the source and ${here} at the destination`;
+export function checkRamBlocks(vm: string, expected: RamBlocks, actual: RamBlocks): void {
+  for (const [name, destinationBytes] of Object.entries(actual)) {
+    const sourceBytes = expected[name] ?? destinationBytes;
+    if (sourceBytes === destinationBytes) continue;
+    const what = `the QEMU RAM block ${name} of "${vm}" has ${sourceBytes} bytes at the source and ${destinationBytes} at the destination`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
       hint: 'Give the destination the firmware and ROM files that the VM was started with.',
     });

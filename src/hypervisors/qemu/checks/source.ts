@@ -10,11 +10,11 @@ import { refuseOtherMigration } from '../../../protocols/vmm/source/prepare.ts';
 import { type MigrationInfo, migrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { checkRamIsReadable } from '../../vmm/digests/ram-digests.ts';
-import { readDiskTerms } from '../../vmm/disk-terms.ts';
-import { lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
-import { folderOf } from '../../vmm/find-process.ts';
+import { readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { findNumaBlocks } from '../../vmm/stream/numa-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTaps } from '../network/changes.ts';
@@ -23,7 +23,7 @@ import { checkDisks } from './disks.ts';
 
 export interface CheckedSource {
   /** A snapshot, which repeats its answers. */
-  readonly qmp: QmpAsker;
+  readonly qmp: QmpClient;
   readonly reference: GuestReference;
   readonly runDirectory: string;
   readonly memoryBytes: number;
@@ -46,16 +46,16 @@ export async function checkSource(vm: CheckedSource, options: PreflightOptions):
   const launch = JSON.parse(launchJson) as GuestDescription['launch'];
   const [migration, drives] = await Promise.all([
     qmp.ask('query-migrate'),
-    readDrives(qmp, folderOf(pid)),
+    readDrives(qmp, workingDirectoryOf(pid)),
     // The snapshot keeps the answer for `checkJobs`.
     qmp.ask('query-block-jobs'),
   ]);
   checkMigratable(name, migrationInfo(migration));
   checkContainer(name, pid, runDirectory);
   if (verify !== 'off' && !vm.isDirect) await checkComparable(vm, options);
-  const { copied, shared } = readDiskTerms({ disks, launch });
+  const { copied, shared } = readDiskParameters({ disks, launch });
   const settled = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid, lostFilesIn(launch));
+  checkDisks(drives, new Set([...vm.sharedDisks, ...settled]), pid, parseLostFiles(launch));
   await checkNames(qmp, pid);
   await checkJobs(qmp);
   if (options.isRepeat) await checkTaps(name, launch, pid);

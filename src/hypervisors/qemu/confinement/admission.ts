@@ -6,8 +6,8 @@ import {
   type Account,
   accountNamed,
   type Database,
-  lookUp,
-  type Named,
+  lookUpEntries,
+  type NamedId,
   nameOf,
   withNames,
 } from '../../vmm/host/account.ts';
@@ -24,77 +24,94 @@ export async function admitAccount(
 ): Promise<Account | null> {
   const ownId = process.geteuid?.() ?? 0;
   if (account === null && !allowed.users) return null;
-  const [own = { id: ownId, name: null }] = await lookUp('passwd', [ownId]);
-  const isSameRole = isAgentsAccount && own.name !== null && own.name === account?.user.name;
-  if (account === null || isSameRole || isSame(own, account.user)) {
-    checkUser(vm, own, allowed);
+  const [ownAccount = { id: ownId, name: null }] = await lookUpEntries('passwd', [ownId]);
+  const isSameRole =
+    isAgentsAccount && ownAccount.name !== null && ownAccount.name === account?.user.name;
+  if (account === null || isSameRole || isSameIdAndName(ownAccount, account.user)) {
+    checkUser(vm, ownAccount, allowed);
     return null;
   }
   const { user, group, groups } = account;
   checkUser(vm, user, allowed);
   if (ownId !== 0) {
-    const what = `"${vm}" runs as user ${nameOf(user)}, but this host's agent runs as ${nameOf(own)} and cannot start QEMU as another user`;
-    throw refused(what, "Run the agent as root, or as the VM's user.");
+    const what = `"${vm}" runs as user ${nameOf(user)}, but this host's agent runs as ${nameOf(ownAccount)} and cannot start QEMU as another user`;
+    throw incompatibleAccountError(what, "Run the agent as root, or as the VM's user.");
   }
-  const here = await withNames({ uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) });
-  await checkSame(vm, 'passwd', user, here.user);
-  const found = [here.group, ...here.groups];
+  const localAccount = await withNames({
+    uid: user.id,
+    gid: group.id,
+    groups: groups.map(({ id }) => id),
+  });
+  await checkSameIdAndName(vm, 'passwd', user, localAccount.user);
+  const found = [localAccount.group, ...localAccount.groups];
   for (const [index, wanted] of [group, ...groups].entries()) {
-    await checkSame(vm, 'group', wanted, found[index] as Named);
+    await checkSameIdAndName(vm, 'group', wanted, found[index] as NamedId);
   }
   await checkGroups(vm, account, allowed);
   return account;
 }
 
-function isSame(one: Named, other: Named): boolean {
+function isSameIdAndName(one: NamedId, other: NamedId): boolean {
   return one.id === other.id && one.name === other.name;
 }
 
-function isListed(list: readonly string[], { id, name }: Named): boolean {
+function isListed(list: readonly string[], { id, name }: NamedId): boolean {
   return list.some((entry) => entry === name || entry === String(id));
 }
 
-function checkUser(vm: string, user: Named, { users }: QemuAllowed): void {
+function checkUser(vm: string, user: NamedId, { users }: QemuAllowed): void {
   if (!users || isListed(users, user)) return;
   const what = `"${vm}" would run as user ${nameOf(user)}, which this host does not allow`;
-  throw refused(what, "Add the user to qemu.allow.users in this host's configuration.");
+  throw incompatibleAccountError(
+    what,
+    "Add the user to qemu.allow.users in this host's configuration.",
+  );
 }
 
 /** A list of users would mean little if a peer could add any group, such as `disk`. */
 async function checkGroups(vm: string, account: Account, allowed: QemuAllowed): Promise<void> {
   if (!allowed.users && !allowed.groups) return;
   const { user, group, groups } = account;
-  const usual = user.name === null ? null : await accountNamed(user.name);
+  const defaultAccount = user.name === null ? null : await accountNamed(user.name);
   const foreign = [group, ...groups].find(
     (each) =>
-      !isListed(allowed.groups ?? [], each) && !usual?.groups.some(({ id }) => id === each.id),
+      !isListed(allowed.groups ?? [], each) &&
+      !defaultAccount?.groups.some(({ id }) => id === each.id),
   );
   if (foreign === undefined) return;
   const what = `"${vm}" would run in group ${nameOf(foreign)}, of which ${nameOf(user)} is no member on this host`;
-  throw refused(what, 'Add the user to that group, or the group to qemu.allow.groups.');
+  throw incompatibleAccountError(
+    what,
+    'Add the user to that group, or the group to qemu.allow.groups.',
+  );
 }
 
 /** Both must match: shared storage goes by the number, and people go by the name. */
-async function checkSame(
+async function checkSameIdAndName(
   vm: string,
   database: Database,
-  wanted: Named,
-  here: Named,
+  wanted: NamedId,
+  localAccount: NamedId,
 ): Promise<void> {
-  if (isSame(wanted, here)) return;
+  if (isSameIdAndName(wanted, localAccount)) return;
   const kind = database === 'passwd' ? 'user' : 'group';
   const what = `"${vm}" runs with ${kind} ${nameOf(wanted)}, but on this host`;
   const renumber = `Give the ${kind} the same name and number on both hosts, or restart the VM with one that has.`;
-  if (here.name !== null) throw refused(`${what} ${here.id} is the ${kind} ${here.name}`, renumber);
-  const [namesake] = await lookUp(database, [wanted.name ?? wanted.id]);
-  if (namesake !== undefined) throw refused(`${what} it has the number ${namesake.id}`, renumber);
+  if (localAccount.name !== null)
+    throw incompatibleAccountError(
+      `${what} ${localAccount.id} is the ${kind} ${localAccount.name}`,
+      renumber,
+    );
+  const [namesake] = await lookUpEntries(database, [wanted.name ?? wanted.id]);
+  if (namesake !== undefined)
+    throw incompatibleAccountError(`${what} it has the number ${namesake.id}`, renumber);
   const add = kind === 'user' ? 'useradd --system --uid' : 'groupadd --system --gid';
-  throw refused(
+  throw incompatibleAccountError(
     `${what} there is no such ${kind}`,
     `Create it on the destination: ${add} ${wanted.id} ${shellQuote(wanted.name ?? '')}`,
   );
 }
 
-function refused(what: string, hint: string): DwcpError {
+function incompatibleAccountError(what: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
 }

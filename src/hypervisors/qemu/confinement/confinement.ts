@@ -1,6 +1,6 @@
 /** What limits a QEMU on its host: its account, its root directory and its sandbox. */
 import { z } from 'zod';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, linkOf } from '../../vmm/find-process.ts';
@@ -12,7 +12,7 @@ import {
   idsOf,
   nameOf,
 } from '../../vmm/host/account.ts';
-import { SELDOM } from '../../vmm/parse-options.ts';
+import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 export interface Confinement {
   /** Null for root, and if the source is of a release that does not tell. */
@@ -50,7 +50,9 @@ const OPTIONS: ReadonlySet<string> = new Set(['run-with', 'runas', 'chroot', 'sa
 
 /** The kernel is asked, because a command line does not show who started it. */
 export async function confinementOf(pid: number): Promise<Confinement> {
-  const { root, deniesResourceControl, deniesElevation } = askedIn(commandLine(pid).slice(1));
+  const { root, deniesResourceControl, deniesElevation } = parseRequestedConfinement(
+    commandLine(pid).slice(1),
+  );
   const account = await accountOf(pid);
   return {
     account,
@@ -62,8 +64,11 @@ export async function confinementOf(pid: number): Promise<Confinement> {
 }
 
 /** What a VM's definition asks for. Rejects if this host lacks the user. */
-export async function confinementIn(vm: string, args: readonly string[]): Promise<Confinement> {
-  const { user, ...asked } = askedIn(args);
+export async function resolveConfinement(
+  vm: string,
+  args: readonly string[],
+): Promise<Confinement> {
+  const { user, ...asked } = parseRequestedConfinement(args);
   const account = user === null ? null : await accountNamed(user);
   if (user !== null && account === null) {
     const what = `"${vm}" is defined to run as user ${user}, but this host has no such user`;
@@ -76,7 +81,7 @@ export async function confinementIn(vm: string, args: readonly string[]): Promis
 
 /** Validates a peer's description. A malformed one is refused, because ignoring it would mean root. */
 export function asConfinement(value: unknown): Confinement {
-  const checked = schema.safeParse(value ?? UNCONFINED, SELDOM);
+  const checked = schema.safeParse(value ?? UNCONFINED, JITLESS_PARSE_OPTIONS);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source's description of QEMU's user is malformed", {
     hint: 'Check that both hosts run a release of dwcp.',
@@ -84,36 +89,36 @@ export function asConfinement(value: unknown): Confinement {
 }
 
 /** An older destination would ignore the confinement, and run QEMU as its agent's user. */
-export function expectConfinement(confinement: Confinement, remarks: RemarkList): void {
+export function expectConfinement(confinement: Confinement, warnings: WarningCollector): void {
   const { account, isAgentsAccount, root, deniesResourceControl } = confinement;
   if (account !== null && !isAgentsAccount) {
-    remarks.expect('confinement', `its user ${nameOf(account.user)}`, 'refuse');
+    warnings.expect('confinement', `its user ${nameOf(account.user)}`, 'refuse');
   }
-  if (root !== null) remarks.expect('confinement', 'its chroot', 'refuse');
-  if (deniesResourceControl) remarks.expect('confinement', 'resourcecontrol=deny', 'warn');
+  if (root !== null) warnings.expect('confinement', 'its chroot', 'refuse');
+  if (deniesResourceControl) warnings.expect('confinement', 'resourcecontrol=deny', 'warn');
   if (account !== null && isAgentsAccount) {
     const what = `its user ${nameOf(account.user)} unless both agents run as that user`;
-    remarks.expect('confinement', what, 'warn');
+    warnings.expect('confinement', what, 'warn');
   }
 }
 
 export function withoutConfinement(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
-  const kept = options.filter(({ name }) => !OPTIONS.has(name));
-  return kept.length === options.length ? args : writeCommandLine(kept);
+  const remainingOptions = options.filter(({ name }) => !OPTIONS.has(name));
+  return remainingOptions.length === options.length ? args : writeCommandLine(remainingOptions);
 }
 
 export function isChrooted(pid: number): boolean {
-  return askedIn(commandLine(pid).slice(1)).root !== null;
+  return parseRequestedConfinement(commandLine(pid).slice(1)).root !== null;
 }
 
 /** Whether this QEMU is unable to open files in the agent's data directory. */
-export function isShutOut(pid: number): boolean {
+export function cannotAccessDataDirectory(pid: number): boolean {
   const uid = idsOf(pid)?.uid ?? 0;
   return (uid !== 0 && uid !== process.geteuid?.()) || isChrooted(pid);
 }
 
-function askedIn(
+function parseRequestedConfinement(
   args: readonly string[],
 ): Omit<Confinement, 'account' | 'isAgentsAccount'> & { readonly user: string | null } {
   const options = readCommandLine(args);

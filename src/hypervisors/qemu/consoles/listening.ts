@@ -1,7 +1,7 @@
 /** Where the consoles of a running QEMU listen, which `to=` and the monitor can change. */
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isWildcard } from '../../vmm/host/addresses.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { consoleOf, type Endpoint, formatEndpoint } from './arguments.ts';
 
 interface VncListener {
@@ -27,7 +27,7 @@ const knownProtocols = new WeakMap<readonly string[], readonly string[]>();
 
 /** The consoles as URLs, such as `vnc://10.0.0.2:5901`. */
 export async function readConsoles(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   args: readonly string[],
 ): Promise<readonly string[]> {
   const protocols =
@@ -53,37 +53,39 @@ export async function readConsoles(
 
 /** Rewrites each VNC display to where it listens now. */
 export async function withCurrentDisplays(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   args: readonly string[],
 ): Promise<readonly string[]> {
   const options = readCommandLine(args);
   if (!options.some((option) => consoleOf(option)?.protocol === 'VNC')) return args;
   const displays = await readDisplays(qmp);
-  const named = options.map((option) => consoleOf(option)?.id);
+  const consoleIds = options.map((option) => consoleOf(option)?.id);
   // QEMU lists its displays in the order of the command line.
-  const unnamed = displays.filter(({ id }) => !named.includes(id));
+  const unnamed = displays.filter(({ id }) => !consoleIds.includes(id));
   const current = (option: CommandOption): CommandOption => {
-    const typed = consoleOf(option);
-    if (typed?.protocol !== 'VNC') return option;
-    const display = displays.find(({ id }) => id === typed.id) ?? unnamed.shift();
+    const configuredConsole = consoleOf(option);
+    if (configuredConsole?.protocol !== 'VNC') return option;
+    const display = displays.find(({ id }) => id === configuredConsole.id) ?? unnamed.shift();
     if (display === undefined) return option;
     const tcp = display.server.filter(({ family }) => family.startsWith('ipv'));
     const [main, extra] = [
-      endpointOf(typed.main, tcp, false),
-      endpointOf(typed.extra, tcp, true),
+      endpointOf(configuredConsole.main, tcp, false),
+      endpointOf(configuredConsole.extra, tcp, true),
     ] as const;
-    const isSame = JSON.stringify([main, extra]) === JSON.stringify([typed.main, typed.extra]);
-    return isSame ? option : typed.at(main, extra);
+    const isSame =
+      JSON.stringify([main, extra]) ===
+      JSON.stringify([configuredConsole.main, configuredConsole.extra]);
+    return isSame ? option : configuredConsole.at(main, extra);
   };
   return writeCommandLine(options.map(current));
 }
 
-function readDisplays(qmp: QmpAsker): Promise<readonly VncDisplay[]> {
+function readDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
   return qmp.ask('query-vnc-servers');
 }
 
 function endpointOf(
-  typed: Endpoint | null,
+  configuredConsole: Endpoint | null,
   all: readonly VncListener[],
   isWebsocket: boolean,
 ): Endpoint | null {
@@ -91,8 +93,11 @@ function endpointOf(
   const first = listeners.find(({ family }) => family === 'ipv4') ?? listeners[0];
   if (first === undefined) return null;
   // These two names stand for an address of each family, so they are kept while they still apply.
-  const isAsTyped =
-    (typed?.host === '' && isWildcard(first.host)) ||
-    (typed?.host === 'localhost' && isLoopback(first.host));
-  return { host: isAsTyped ? typed.host : first.host, port: Number(first.service) };
+  const isAsConfigured =
+    (configuredConsole?.host === '' && isWildcard(first.host)) ||
+    (configuredConsole?.host === 'localhost' && isLoopback(first.host));
+  return {
+    host: isAsConfigured ? configuredConsole.host : first.host,
+    port: Number(first.service),
+  };
 }

@@ -1,5 +1,5 @@
 /** Moves a VM's consoles to addresses of this host, and to ports that are free here. */
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isTaken, ownAddress } from '../../vmm/host/addresses.ts';
@@ -9,21 +9,21 @@ const PORTS_TRIED = 1000;
 const PORT_MAX = 65_535;
 
 /** The ports of QEMUs that are still starting, such as those of one evacuation. */
-const reserved = new Set<number>();
+const reservedPorts = new Set<number>();
 
 interface ConsoleRequest {
   readonly vm: string;
   readonly args: readonly string[];
   /** Learns where the consoles listen. */
-  readonly remarks?: RemarkList;
+  readonly warnings?: WarningCollector;
 }
 
 /** Calls `launch` with the rewritten arguments, and keeps their ports from other VMs until it ends. */
 export async function withConsoles<T>(
-  { vm, args, remarks }: ConsoleRequest,
+  { vm, args, warnings }: ConsoleRequest,
   launch: (args: readonly string[]) => Promise<T>,
 ): Promise<T> {
-  const placement = new ConsolePlacement(vm, remarks ?? null);
+  const placement = new ConsolePlacement(vm, warnings ?? null);
   try {
     return await launch(await placement.place(args));
   } finally {
@@ -33,12 +33,12 @@ export async function withConsoles<T>(
 
 class ConsolePlacement {
   readonly #vm: string;
-  readonly #remarks: RemarkList | null;
+  readonly #warnings: WarningCollector | null;
   readonly #ports: number[] = [];
 
-  constructor(vm: string, remarks: RemarkList | null) {
+  constructor(vm: string, warnings: WarningCollector | null) {
     this.#vm = vm;
-    this.#remarks = remarks;
+    this.#warnings = warnings;
   }
 
   async place(args: readonly string[]): Promise<readonly string[]> {
@@ -49,44 +49,52 @@ class ConsolePlacement {
   }
 
   release(): void {
-    for (const port of this.#ports.splice(0)) reserved.delete(port);
+    for (const port of this.#ports.splice(0)) reservedPorts.delete(port);
   }
 
   async #placeOption(option: CommandOption): Promise<CommandOption> {
-    const typed = consoleOf(option);
-    if (typed === null) return option;
-    const second = typed.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
-    const main = typed.main && (await this.#placeEndpoint(`${typed.protocol} console`, typed.main));
-    const extra = typed.extra && (await this.#placeEndpoint(second, typed.extra));
-    if (main === typed.main && extra === typed.extra) return option;
-    if (typed.hasMoreAddresses)
-      this.#remarks?.warn('of the addresses of the VNC console, only the last one is kept');
-    return typed.at(main, extra);
+    const configuredConsole = consoleOf(option);
+    if (configuredConsole === null) return option;
+    const second = configuredConsole.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
+    const main =
+      configuredConsole.main &&
+      (await this.#placeEndpoint(`${configuredConsole.protocol} console`, configuredConsole.main));
+    const extra =
+      configuredConsole.extra && (await this.#placeEndpoint(second, configuredConsole.extra));
+    if (main === configuredConsole.main && extra === configuredConsole.extra) return option;
+    if (configuredConsole.hasMoreAddresses)
+      this.#warnings?.warn('of the addresses of the VNC console, only the last one is kept');
+    return configuredConsole.at(main, extra);
   }
 
-  async #placeEndpoint(what: string, wanted: Endpoint): Promise<Endpoint> {
-    const host = await ownAddress(wanted.host);
-    const found = { host, port: await this.#freePort(what, host, wanted.port) };
-    const display = what === 'VNC console' ? ` (display :${found.port - VNC_BASE_PORT})` : '';
-    const place = host === '' ? `port ${found.port}` : formatEndpoint(found);
+  async #placeEndpoint(what: string, requestedEndpoint: Endpoint): Promise<Endpoint> {
+    const host = await ownAddress(requestedEndpoint.host);
+    const freeEndpoint = { host, port: await this.#freePort(what, host, requestedEndpoint.port) };
+    const display =
+      what === 'VNC console' ? ` (display :${freeEndpoint.port - VNC_BASE_PORT})` : '';
+    const place = host === '' ? `port ${freeEndpoint.port}` : formatEndpoint(freeEndpoint);
     const fact = `the ${what} listens on ${place}${display} at the destination`;
     const reasons = [
-      ...(found.port === wanted.port ? [] : [`port ${wanted.port} is taken`]),
-      ...(isLoopback(host) && host !== wanted.host
-        ? [`that host has no address in the network of ${wanted.host}`]
+      ...(freeEndpoint.port === requestedEndpoint.port
+        ? []
+        : [`port ${requestedEndpoint.port} is taken`]),
+      ...(isLoopback(host) && host !== requestedEndpoint.host
+        ? [`that host has no address in the network of ${requestedEndpoint.host}`]
         : []),
     ];
-    if (reasons.length === 0) this.#remarks?.note(`console ${this.#ports.length}`, fact);
-    else this.#remarks?.warn(`${fact}, because ${reasons.join(' and ')}`);
-    return host === wanted.host && found.port === wanted.port ? wanted : found;
+    if (reasons.length === 0) this.#warnings?.setNote(`console ${this.#ports.length}`, fact);
+    else this.#warnings?.warn(`${fact}, because ${reasons.join(' and ')}`);
+    return host === requestedEndpoint.host && freeEndpoint.port === requestedEndpoint.port
+      ? requestedEndpoint
+      : freeEndpoint;
   }
 
   async #freePort(what: string, host: string, first: number): Promise<number> {
     const last = Math.min(first + PORTS_TRIED - 1, PORT_MAX);
     for (let port = first; port <= last; port += 1) {
-      if (reserved.has(port)) continue;
-      reserved.add(port);
-      if (await isTaken(host, port)) reserved.delete(port);
+      if (reservedPorts.has(port)) continue;
+      reservedPorts.add(port);
+      if (await isTaken(host, port)) reservedPorts.delete(port);
       else {
         this.#ports.push(port);
         return port;

@@ -3,8 +3,8 @@
  * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
-import { SELDOM } from '../../vmm/parse-options.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface GuestCpu {
   /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
@@ -44,7 +44,7 @@ const schema: z.ZodType<GuestCpu> = z.object({
 
 /** Validates a peer's CPU. Null when it is malformed, or when the peer is of an earlier release and sends none. */
 export function asGuestCpu(value: unknown): GuestCpu | null {
-  return schema.safeParse(value, SELDOM).data ?? null;
+  return schema.safeParse(value, JITLESS_PARSE_OPTIONS).data ?? null;
 }
 
 /**
@@ -52,7 +52,7 @@ export function asGuestCpu(value: unknown): GuestCpu | null {
  * expansion already reflects the `-cpu` and `-global` options, so there is no need to query each
  * feature.
  */
-export async function readGuestCpu(qmp: QmpAsker): Promise<GuestCpu | null> {
+export async function readGuestCpu(qmp: QmpClient): Promise<GuestCpu | null> {
   const [first] = await qmp.ask<readonly { readonly 'qom-path': string }[]>('query-cpus-fast');
   if (first === undefined) return null;
   const get = <T>(property: string): Promise<T> =>
@@ -76,14 +76,14 @@ export async function readGuestCpu(qmp: QmpAsker): Promise<GuestCpu | null> {
   return {
     model,
     type,
-    features: featuresIn(props).filter((feature) => !unavailable.includes(feature)),
+    features: enabledFeatures(props).filter((feature) => !unavailable.includes(feature)),
     identity: Object.fromEntries(identity),
     hostAddressBits: hasHostBits ? bits : null,
   };
 }
 
 /** The features that are on, sorted. */
-export function featuresIn(properties: CpuProperties): readonly string[] {
+export function enabledFeatures(properties: CpuProperties): readonly string[] {
   const names = Object.keys(properties).filter((key) => properties[key] === true);
   return names.filter((key) => !TOPOLOGY.has(key)).sort();
 }

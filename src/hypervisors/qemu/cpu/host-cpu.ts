@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process';
 import type { CpuNeeds } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { textOf } from '../../vmm/find-process.ts';
-import { type CpuProperties, featuresIn, type GuestCpu } from './guest-cpu.ts';
+import { type CpuProperties, enabledFeatures, type GuestCpu } from './guest-cpu.ts';
 
-const PROBE_WITHIN_MS = 30_000;
+const PROBE_TIMEOUT_MS = 30_000;
 const ADDRESS_BITS_MIN = 32;
 
 /**
@@ -14,7 +14,7 @@ const ADDRESS_BITS_MIN = 32;
  */
 export function cpuNeeds(cpu: GuestCpu, accelerator: string): CpuNeeds {
   const width = cpu.hostAddressBits === null ? [] : [widthFeature(cpu.hostAddressBits)];
-  return { kind: kindOf(accelerator, cpu.model), features: [...cpu.features, ...width] };
+  return { kind: featureListKey(accelerator, cpu.model), features: [...cpu.features, ...width] };
 }
 
 /**
@@ -38,7 +38,7 @@ export async function hostCpuFeatures(
  * because every named model is a subset of `max`. The model `host` has its own key, because a
  * host's `qemu.args` may restrict that model.
  */
-function kindOf(accelerator: string, model: string): string {
+function featureListKey(accelerator: string, model: string): string {
   return model === 'host' ? `${accelerator} host` : accelerator;
 }
 
@@ -48,7 +48,7 @@ function probe(
   models: readonly string[],
 ): Promise<Record<string, readonly string[]>> {
   const args = [...qemu.args, '-machine', 'none', '-accel', accelerator, '-nodefaults'];
-  const options = { env: { ...process.env, ...qemu.env }, timeout: PROBE_WITHIN_MS };
+  const options = { env: { ...process.env, ...qemu.env }, timeout: PROBE_TIMEOUT_MS };
   // Pass `migratable: false`, or QEMU omits features that a guest can still be given by name, such
   // as `invtsc`.
   const queries = models.map((name) => ({
@@ -62,9 +62,9 @@ function probe(
     const all = [...args, '-display', 'none', '-qmp', 'stdio'];
     const child = execFile(qemu.binary, all, options, (error, stdout) => {
       const found = models.flatMap((model) => {
-        const kind = kindOf(accelerator, model);
-        const properties = answerIn(stdout, model);
-        if (properties !== null) return [[kind, [...featuresIn(properties), ...widths]]];
+        const kind = featureListKey(accelerator, model);
+        const properties = parseProbeReply(stdout, model);
+        if (properties !== null) return [[kind, [...enabledFeatures(properties), ...widths]]];
         return error?.code === 1 ? [[kind, []]] : [];
       });
       resolve(Object.fromEntries(found));
@@ -73,7 +73,7 @@ function probe(
   });
 }
 
-function answerIn(stdout: string, id: string): CpuProperties | null {
+function parseProbeReply(stdout: string, id: string): CpuProperties | null {
   for (const line of stdout.split('\n')) {
     try {
       const answer = JSON.parse(line);

@@ -11,7 +11,7 @@ import type { GuestCpu } from './guest-cpu.ts';
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `found`, lacks anything of the source's. */
 export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
   const hint = `Choose a host that has them (see: dwcp explain ${shellQuote(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
-  const missing = without(wanted.features, found.features);
+  const missing = subtractFeatures(wanted.features, found.features);
   if (missing.length > 0) {
     const what = `the destination lacks CPU features that "${vm}" has: ${missing.join(', ')}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, { hint });
@@ -26,7 +26,7 @@ export function refuseLesserCpu(vm: string, wanted: GuestCpu, found: GuestCpu): 
 /** Throws `ERR_DWCP_INCOMPATIBLE` unless both CPUs have the same features. */
 export function refuseOtherCpu(vm: string, wanted: GuestCpu, found: GuestCpu): void {
   refuseLesserCpu(vm, wanted, found);
-  const added = without(found.features, wanted.features);
+  const added = subtractFeatures(found.features, wanted.features);
   if (added.length === 0) return;
   const what = `the CPU of "${vm}" must not change in a migration, but QEMU on the destination would add CPU features that it cannot hide: ${added.join(', ')}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -44,10 +44,11 @@ export function maskingArguments(
   wanted: GuestCpu,
   found: GuestCpu,
 ): readonly string[] {
-  const typed = readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? found.model;
+  const configuredCpu =
+    readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? found.model;
   // Turn features off with the spelling `-feature`. Only that spelling overrides a `+feature` in
   // the VM's arguments, which the source's host may have been unable to provide.
-  const masks = without(found.features, wanted.features).map((feature) => `-${feature}`);
+  const masks = subtractFeatures(found.features, wanted.features).map((feature) => `-${feature}`);
   if (spareAddressBits(wanted, found) > 0) {
     masks.push(`host-phys-bits-limit=${wanted.hostAddressBits}`);
   }
@@ -61,7 +62,8 @@ export function maskingArguments(
     const settings = { driver: found.type, property, value: wanted.identity[property] };
     return { name: 'global', value: String(Settings.of(settings, false)) };
   });
-  const cpu = masks.length === 0 ? [] : [{ name: 'cpu', value: [typed, ...masks].join(',') }];
+  const cpu =
+    masks.length === 0 ? [] : [{ name: 'cpu', value: [configuredCpu, ...masks].join(',') }];
   return writeCommandLine([...globals, ...cpu]);
 }
 
@@ -70,7 +72,10 @@ function spareAddressBits(wanted: GuestCpu, found: GuestCpu): number {
   return found.hostAddressBits - wanted.hostAddressBits;
 }
 
-function without(features: readonly string[], others: readonly string[]): readonly string[] {
+function subtractFeatures(
+  features: readonly string[],
+  others: readonly string[],
+): readonly string[] {
   const excluded = new Set(others);
   return features.filter((feature) => !excluded.has(feature));
 }

@@ -4,9 +4,9 @@
  */
 import { statSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
-import { type RamFile, type RamPath, sizeOfAll } from '../../vmm/direct/ram-files.ts';
+import { type RamFile, type RamPath, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
 import { usageOf } from '../../vmm/memory.ts';
-import type { DestinationTerms } from '../launch/destination-terms.ts';
+import type { DestinationParameters } from '../launch/destination-parameters.ts';
 
 /** A refusal then comes after pages were sent and tracked, which a small VM's copy does not repay. */
 const EARLY_BYTES_MIN = 512 * 2 ** 20;
@@ -15,34 +15,41 @@ const ALLOCATES_RAM = /prealloc|mem-lock|mlock/;
 const WRITES_RAM = /\bloader\b/;
 
 /** Set once a QEMU has touched its RAM against expectation. */
-let wasSurprised = false;
+let hasQemuTouchedRam = false;
 
-function leavesZeros({ vm, args }: DestinationTerms): boolean {
+function leavesRamZeroed({ vm, args }: DestinationParameters): boolean {
   const isPc = vm?.machine.startsWith('pc-') === true;
-  return isPc && !wasSurprised && !args.some((arg) => WRITES_RAM.test(arg));
+  return isPc && !hasQemuTouchedRam && !args.some((arg) => WRITES_RAM.test(arg));
 }
 
 /** Whether this QEMU allocates new RAM as it starts, and writes nothing else to it. */
-export function onlyAllocates(terms: DestinationTerms): boolean {
-  return leavesZeros(terms) && terms.args.some((arg) => ALLOCATES_RAM.test(arg));
+export function onlyAllocates(parameters: DestinationParameters): boolean {
+  return leavesRamZeroed(parameters) && parameters.args.some((arg) => ALLOCATES_RAM.test(arg));
 }
 
-export function mayFillEarly(terms: DestinationTerms, files: readonly RamPath[]): boolean {
-  const isLeftAlone = leavesZeros(terms) && !onlyAllocates(terms);
+export function mayFillEarly(
+  parameters: DestinationParameters,
+  files: readonly RamPath[],
+): boolean {
+  const isLeftAlone = leavesRamZeroed(parameters) && !onlyAllocates(parameters);
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
-  const isAdmitted = terms.confinement.account === null;
-  return terms.awaitsStart && isAdmitted && isLeftAlone && sizeOfAll(files) >= EARLY_BYTES_MIN;
+  const isAdmitted = parameters.confinement.account === null;
+  return (
+    parameters.awaitsStart && isAdmitted && isLeftAlone && totalSizeBytes(files) >= EARLY_BYTES_MIN
+  );
 }
 
 /** Rejects unless the started QEMU has exactly the `filled` files as RAM, and has touched none of it. */
-export async function checkLeftAlone(
+export async function checkRamUntouched(
   pid: number,
-  found: readonly RamFile[],
+  ramFiles: readonly RamFile[],
   filled: readonly RamPath[],
 ): Promise<void> {
-  const isTouched = (await usageOf(pid, found)).some((entry) => MAPPED.test(entry));
-  if (identities(found) === identities(filled) && !isTouched) return;
-  wasSurprised = true;
+  const isTouched = (await usageOf(pid, ramFiles)).some((entry) =>
+    RESIDENT_PAGES_PATTERN.test(entry),
+  );
+  if (fileIdentityKey(ramFiles) === fileIdentityKey(filled) && !isTouched) return;
+  hasQemuTouchedRam = true;
   const what =
     "the destination QEMU used the VM's RAM while it started, and pages were already arriving there";
   throw new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -50,9 +57,9 @@ export async function checkLeftAlone(
   });
 }
 
-const MAPPED = /^(?:Rss|\w+_Hugetlb): +[1-9]/m;
+const RESIDENT_PAGES_PATTERN = /^(?:Rss|\w+_Hugetlb): +[1-9]/m;
 
-function identities(files: readonly RamPath[]): string {
+function fileIdentityKey(files: readonly RamPath[]): string {
   const stats = files.map(({ path }) => statSync(path));
   return stats.map(({ dev, ino }) => `${dev} ${ino}`).join();
 }

@@ -26,15 +26,17 @@ export function createRamFile(part: RamPart): NativeRegion {
 
 /** Says why this process gets no tmpfs with huge pages. Null if it does. */
 export function hugeTmpfsProblem(): string | null {
-  const made = attempt(() => createTransparentRegion({ name: NAME, sizeBytes: HUGE_PAGE_BYTES }));
-  if (!made.ok) return made.error.message;
-  const { blksize } = fstatSync(made.value.fd);
-  made.value.close();
+  const regionOutcome = attempt(() =>
+    createTransparentRegion({ name: NAME, sizeBytes: HUGE_PAGE_BYTES }),
+  );
+  if (!regionOutcome.ok) return regionOutcome.error.message;
+  const { blksize } = fstatSync(regionOutcome.value.fd);
+  regionOutcome.value.close();
   return blksize > PAGE_BYTES ? null : 'the kernel gives no tmpfs huge pages';
 }
 
 /** The choice in a kernel setting such as `always [madvise] never`. Null if the kernel lacks it. */
-export function chosenIn(setting: string): string | null {
+export function readSelectedValue(setting: string): string | null {
   return /\[(\w+)\]/.exec(setting)?.[1] ?? null;
 }
 
@@ -50,7 +52,7 @@ export function hostPageBytes(pid: number): number {
   const file = largest(sharedFiles(pid));
   if (file !== undefined && file.sizeBytes >= (part?.sizeBytes ?? 0)) return pageBytesOf(file);
   const isInFile = args.some((arg) => arg.includes('mem-path'));
-  const isOff = (chosenIn(textOf(PRIVATE_SETTING)) ?? 'never') === 'never';
+  const isOff = (readSelectedValue(textOf(PRIVATE_SETTING)) ?? 'never') === 'never';
   return isInFile || isOff ? PAGE_BYTES : HUGE_PAGE_BYTES;
 }
 
@@ -60,7 +62,8 @@ function pageBytesOf({ path, address }: MappedFile): number {
   if (type !== TMPFS || address % BigInt(HUGE_PAGE_BYTES) !== 0n) return PAGE_BYTES;
   // The block size of a file shows huge pages, except those that QEMU gets by asking with madvise.
   const isAdvised =
-    readlinkSync(path).startsWith('/memfd:') && chosenIn(textOf(SHMEM_SETTING)) === 'advise';
+    readlinkSync(path).startsWith('/memfd:') &&
+    readSelectedValue(textOf(SHMEM_SETTING)) === 'advise';
   return isAdvised ? HUGE_PAGE_BYTES : statSync(path).blksize;
 }
 

@@ -6,14 +6,14 @@
 import { closeSync, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../../native.ts';
 import { DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
-import { isAlive, type ProcessIdentity } from '../../process-fence.ts';
+import { isAlive, type ProcessIdentity } from '../../process-control.ts';
 import {
   type CommandOption,
   readCommandLine,
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import { byId, type RamPath } from '../../vmm/direct/ram-files.ts';
+import { compareById, type RamPath } from '../../vmm/direct/ram-files.ts';
 import {
   DESCRIPTORS,
   isBackend,
@@ -51,10 +51,11 @@ export class OwnRam {
   constructor(args: readonly string[], use: OwnRamUse = {}) {
     const { isDestination = false, directUnderKvm = DIRECT_UNDER_KVM, former = null } = use;
     const options = readCommandLine(args);
-    const wanted = ofBackends(options, isDestination) ?? ofNothingSaid(options, directUnderKvm);
+    const wanted =
+      rewriteMemoryBackends(options, isDestination) ?? addDefaultSharedRam(options, directUnderKvm);
     this.args = wanted === null ? args : writeCommandLine(wanted.options);
     const files = wanted?.files ?? [];
-    const taken = former === null ? null : takeOver(former, files);
+    const taken = former === null ? null : mapFormerRam(former, files);
     this.#ids = files.map(({ id }) => id);
     this.isTakenOver = taken !== null;
     this.#regions = taken ?? files.map(createRamFile);
@@ -70,7 +71,7 @@ export class OwnRam {
     const files = this.#regions.map(({ fd, sizeBytes }, index) => {
       return { id: this.#ids[index] ?? '', path: `${DESCRIPTORS}${fd}`, sizeBytes };
     });
-    return files.sort(byId);
+    return files.sort(compareById);
   }
 
   /** True when the RAM outlives QEMU, so that a restarted QEMU finds the same contents. */
@@ -85,7 +86,7 @@ export class OwnRam {
 }
 
 /** Maps the previous QEMU's RAM files. Null if that process has ended, which frees its RAM. */
-function takeOver(former: ProcessIdentity, files: readonly RamPart[]): NativeRegion[] | null {
+function mapFormerRam(former: ProcessIdentity, files: readonly RamPart[]): NativeRegion[] | null {
   const regions: NativeRegion[] = [];
   try {
     for (const [index, { sizeBytes }] of files.entries()) {
@@ -118,7 +119,10 @@ interface Backend extends RamPart {
  * Rewrites shared memfd and file memory backends to use files that QEMU inherits from the agent.
  * Returns null unless every memory backend is guest RAM that can be rewritten this way.
  */
-function ofBackends(options: readonly CommandOption[], isDestination: boolean): WantedRam | null {
+function rewriteMemoryBackends(
+  options: readonly CommandOption[],
+  isDestination: boolean,
+): WantedRam | null {
   const files: Backend[] = [];
   const { machine, modules } = memdevs(options);
   const ram = new Set([...machine, ...modules]);
@@ -134,7 +138,9 @@ function ofBackends(options: readonly CommandOption[], isDestination: boolean): 
     const shared = settings.has('share') ? {} : { share: option.value?.startsWith('{') || 'on' };
     return {
       ...option,
-      value: String(settings.with({ ...inherited(files.length - 1), ...aligned, ...shared })),
+      value: String(
+        settings.with({ ...inheritedFileSettings(files.length - 1), ...aligned, ...shared }),
+      ),
     };
   });
   const count = options.filter(isBackend).length;
@@ -151,7 +157,7 @@ function mayReplace(settings: Settings, isDestination: boolean): boolean {
 }
 
 /** The settings that turn a backend into the inherited file at `index`. */
-function inherited(index: number): Readonly<Record<string, string | null>> {
+function inheritedFileSettings(index: number): Readonly<Record<string, string | null>> {
   return {
     'qom-type': 'memory-backend-file',
     'mem-path': `${DESCRIPTORS}${INHERITED_FD + index}`,
@@ -172,24 +178,24 @@ function alignmentOf(file: RamPart): number | null {
  * name. KVM guests keep private memory when `directUnderKvm` is off, because private memory has
  * huge pages even where the agent may not mount a tmpfs.
  */
-function ofNothingSaid(
+function addDefaultSharedRam(
   options: readonly CommandOption[],
   directUnderKvm: boolean,
 ): WantedRam | null {
   const machine = options.filter(({ name }) => name === 'machine' || name === 'M');
   const types = machine.map(({ value }) => Settings.read(value ?? '', 'type'));
   const type = types.findLast((each) => each.get('type') !== null)?.get('type') ?? 'pc';
-  const isSaid =
-    options.some((option) => isBackend(option) || SAYS_MORE.has(option.name)) ||
+  const isRamConfigured =
+    options.some((option) => isBackend(option) || RAM_LAYOUT_OPTIONS.has(option.name)) ||
     types.some((each) => each.get('memory-backend') !== null) ||
     (!directUnderKvm && options.some(asksForKvm));
   const memory = options.findLast(({ name }) => name === 'm')?.value ?? '';
   const sizeBytes = sizeOf(Settings.read(memory, 'size').get('size') ?? '', MIB);
-  if (isSaid || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
+  if (isRamConfigured || !/^(?:pc|q35)/.test(type) || sizeBytes === null) return null;
   const file = { id: 'pc.ram', sizeBytes, hugePageBytes: 0 };
-  const named = { id: file.id, size: String(sizeBytes), share: 'on' };
-  const backend = Settings.of(named, false).with({
-    ...inherited(0),
+  const backendOptions = { id: file.id, size: String(sizeBytes), share: 'on' };
+  const backend = Settings.of(backendOptions, false).with({
+    ...inheritedFileSettings(0),
     align: alignmentOf(file),
     'x-use-canonical-path-for-ramblock-id': 'off',
   });
@@ -201,8 +207,8 @@ function ofNothingSaid(
 }
 
 function asksForKvm({ name, value }: CommandOption): boolean {
-  return name === 'enable-kvm' || (KVM_IN.has(name) && /kvm/.test(value ?? ''));
+  return name === 'enable-kvm' || (ACCELERATOR_OPTIONS.has(name) && /kvm/.test(value ?? ''));
 }
 
-const SAYS_MORE: ReadonlySet<string> = new Set(['numa', 'mem-path', 'mem-prealloc']);
-const KVM_IN: ReadonlySet<string> = new Set(['accel', 'machine', 'M']);
+const RAM_LAYOUT_OPTIONS: ReadonlySet<string> = new Set(['numa', 'mem-path', 'mem-prealloc']);
+const ACCELERATOR_OPTIONS: ReadonlySet<string> = new Set(['accel', 'machine', 'M']);

@@ -7,7 +7,7 @@ import { dirname } from 'node:path';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { filesOpenIn, giveImage } from '../../image-files.ts';
+import { chownImage, filesOpenIn } from '../../image-files.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -16,11 +16,11 @@ import {
 } from '../../vmm/command-line.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
-import { commandLine, folderOf } from '../../vmm/find-process.ts';
-import { type Account, deniedTo, idsOf, nameOf } from '../../vmm/host/account.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
+import { type Account, findUnwritableFiles, idsOf, nameOf } from '../../vmm/host/account.ts';
 import { readDrives } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
-import { isChrooted, isShutOut } from '../confinement/confinement.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
+import { cannotAccessDataDirectory, isChrooted } from '../confinement/confinement.ts';
 import { makeSearchable } from '../host-files/directories.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
@@ -33,7 +33,10 @@ export function writtenImages(drives: readonly DriveDefinition[]): readonly stri
 }
 
 /** Rewrites the arguments so that QEMU opens its drives, and the nodes of `images`, only at its start. */
-export function openedOnce(args: readonly string[], images: readonly string[]): readonly string[] {
+export function withoutImageReopening(
+  args: readonly string[],
+  images: readonly string[],
+): readonly string[] {
   const options = readCommandLine(args).map((option) => {
     const settings = blockSettings(option);
     if (settings === null || !reopens(option, settings)) return option;
@@ -49,17 +52,21 @@ export function openedOnce(args: readonly string[], images: readonly string[]): 
 }
 
 /** Refuses a source that would fail at its switchover, after all memory has been copied. */
-export async function checkReopening(vm: string, pid: number, qmp: QmpAsker): Promise<void> {
+export async function checkReopening(vm: string, pid: number, qmp: QmpClient): Promise<void> {
   const ids = idsOf(pid);
-  if (ids === null || !isShutOut(pid) || process.geteuid?.() !== 0) return;
+  if (ids === null || !cannotAccessDataDirectory(pid) || process.geteuid?.() !== 0) return;
   const safe = readCommandLine(commandLine(pid).slice(1)).flatMap((option) => {
     const settings = blockSettings(option);
     return settings === null || reopens(option, settings) ? [] : settings.texts();
   });
   const isAtRisk = (file: string): boolean =>
     /^\/(?!dev\/fdset)/.test(file) && !safe.includes(file);
-  const drives = await readDrives(qmp, folderOf(pid));
-  const [file] = await deniedTo(ids, `/proc/${pid}/root`, writtenImages(drives).filter(isAtRisk));
+  const drives = await readDrives(qmp, workingDirectoryOf(pid));
+  const [file] = await findUnwritableFiles(
+    ids,
+    `/proc/${pid}/root`,
+    writtenImages(drives).filter(isAtRisk),
+  );
   if (file === undefined) return;
   const { uid } = ids;
   const what = `cannot migrate "${vm}": its QEMU must open ${file} again at the switchover, and has dropped the right to`;
@@ -92,7 +99,7 @@ export async function checkOwners(
   const ownerOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.uid ?? 0;
   const foreign = images.filter((file) => ![0, user.id].includes(ownerOf(file)));
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
-  const [file] = await deniedTo(ids, '/', foreign);
+  const [file] = await findUnwritableFiles(ids, '/', foreign);
   if (file === undefined) return;
   const what = `"${vm}" would run as user ${nameOf(user)} on this host, but its disk ${file} belongs to user ${ownerOf(file)}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -109,9 +116,9 @@ export function handOverImages(dataDir: string, vm: string, pid: number): void {
   if (ids === null || ids.uid === 0 || process.geteuid?.() !== 0) return;
   const records = new ImageRecords(dataDir);
   const directory = records.directoryOf(vm);
-  for (const { file, state } of records.about(filesOpenIn(pid) ?? [], vm)) {
+  for (const { file, state } of records.recordsOfFiles(filesOpenIn(pid) ?? [], vm)) {
     if (state !== 'here' || !lstatSync(file).isFile()) continue;
-    giveImage(file, ids);
+    chownImage(file, ids);
     if (dirname(file) !== directory) continue;
     for (const above of [dataDir, dirname(directory), directory]) makeSearchable(above);
   }

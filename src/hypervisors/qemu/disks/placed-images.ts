@@ -18,17 +18,17 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
-import { placed } from '../../vmm/inventory.ts';
-import { nodeSettings, typedNodes, withoutUnusedNodes } from '../launch/block-nodes.ts';
+import { resolveImagePath } from '../../vmm/inventory.ts';
+import { configuredNodes, nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE } from '../launch/page-cache.ts';
 import { checkArguments } from '../launch-arguments.ts';
 
 type Launch = GuestDescription['launch'];
 
-const NAMES_BACKING = /(?:^|\.)backing(?:\.|$)/;
+const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
 /** The keys that name a node's file, or the node below it. */
-const LEADS_TO_FILE = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
+const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
 
 /**
  * Returns the launch description with the source's image paths replaced by this host's. Both the
@@ -40,8 +40,8 @@ export function withImages(launch: Launch, images: readonly PlacedImage[]): Laun
   if (vm === null)
     throw protocolViolation('the source sent disks without the definition of their VM');
   const before = readCommandLine(checkArguments(launch['args']));
-  const folder = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
-  const pathOf = (name: string): string => placed(imageFile(name), folder);
+  const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
+  const pathOf = (name: string): string => resolveImagePath(imageFile(name), workingDirectory);
   const isFiltered = ({ sourceFile }: PlacedImage): boolean =>
     vm.drives.some(({ medium }) => {
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;
@@ -78,22 +78,22 @@ function withFilteredImage(
   { sourceFile, file, isDevice }: PlacedImage,
   pathOf: PathOf,
 ): readonly CommandOption[] {
-  const nodes = typedNodes(options);
+  const nodes = configuredNodes(options);
   const links = (settings: Settings): readonly (readonly [string, string])[] =>
     settings
       .flat()
       .entries()
-      .filter(([key]) => LEADS_TO_FILE.test(key));
-  const leadsThere = (settings: Settings, depth = 0): boolean =>
+      .filter(([key]) => FILE_KEY_PATTERN.test(key));
+  const leadsToImage = (settings: Settings, depth = 0): boolean =>
     links(settings).some(([, value]) => {
       const node = nodes.get(value);
       if (node === undefined) return pathOf(value) === sourceFile;
-      return depth < nodes.size && leadsThere(node, depth + 1);
+      return depth < nodes.size && leadsToImage(node, depth + 1);
     });
   return options.map((option) => {
     const drive = driveSettings(option);
     const settings = drive ?? nodeSettings(option)?.flat();
-    if (settings === undefined || !leadsThere(settings)) return option;
+    if (settings === undefined || !leadsToImage(settings)) return option;
     const changes = links(settings).flatMap(([key, value]) => {
       if (nodes.has(value) || pathOf(value) !== sourceFile) return [];
       const driverKey = key.replace(/filename$/, 'driver');
@@ -102,9 +102,9 @@ function withFilteredImage(
         : [];
       return [[key, withImageFile(value, file, isDevice)], ...driver];
     });
-    const own = settings.without((key) => NAMES_BACKING.test(key));
+    const settingsWithoutBacking = settings.without((key) => BACKING_KEY_PATTERN.test(key));
     const name = drive === null ? 'blockdev' : 'drive';
-    return { name, value: String(own.with(Object.fromEntries(changes))) };
+    return { name, value: String(settingsWithoutBacking.with(Object.fromEntries(changes))) };
   });
 }
 
@@ -124,12 +124,14 @@ function placedOption(
   const image = images.find(({ sourceFile }) => sourceFile === file);
   if (image === undefined) return option;
   const size = drive !== null || settings.get('driver') === 'raw' ? image.limitBytes : null;
-  const own = settings.without((key) => NAMES_BACKING.test(key)).with({ size });
-  const moved = below ? own : withFile(own, image);
-  if (drive === null) return { name: 'blockdev', value: String(moved) };
+  const settingsWithoutBacking = settings
+    .without((key) => BACKING_KEY_PATTERN.test(key))
+    .with({ size });
+  const relocated = below ? settingsWithoutBacking : withFile(settingsWithoutBacking, image);
+  if (drive === null) return { name: 'blockdev', value: String(relocated) };
   // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
-  const format = moved.get('driver') === null ? { format: image.format } : {};
-  return { name: 'drive', value: String(moved.with(format)) };
+  const format = relocated.get('driver') === null ? { format: image.format } : {};
+  return { name: 'drive', value: String(relocated.with(format)) };
 }
 
 function fileOf(settings: Settings): string | null {

@@ -1,13 +1,13 @@
 /** A disk with `share-rw=on` may have other writers, whom its copy would leave behind. */
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
-import { notCopied } from '../../../protocols/vmm/disks/selection.ts';
+import { cannotCopyError } from '../../../protocols/vmm/disks/selection.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 export async function refuseShareable(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   drives: readonly DriveDefinition[],
   copied: readonly CopiedDisk[],
 ): Promise<void> {
@@ -16,6 +16,6 @@ export async function refuseShareable(
     const disk = copied.find(({ file }) => file === imageFile(medium.file));
     // Some devices, such as flash, lack the property.
     if (disk && (await qmp.ask('qom-get', { path, property: 'share-rw' }).catch(nullIfRefused)))
-      throw notCopied(disk.name, 'it has share-rw=on, so other VMs may write to it too');
+      throw cannotCopyError(disk.name, 'it has share-rw=on, so other VMs may write to it too');
   }
 }

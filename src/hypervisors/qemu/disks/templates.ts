@@ -9,18 +9,18 @@ import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
-import { certainIdentityOf } from '../../image-files.ts';
+import { identityOrThrow } from '../../image-files.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { compareContent, readContent } from '../../vmm/disks/contents/content.ts';
-import { placed } from '../../vmm/inventory.ts';
+import { resolveImagePath } from '../../vmm/inventory.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
-import { backingFilesIn } from '../launch/replace-image.ts';
+import { findBackingFiles } from '../launch/replace-image.ts';
 
 export const TEMPLATES_MAX = 16;
 /** A definition waits this long for hashes. A larger template is known by its samples. */
-const READ_WITHIN_MS = 15_000;
-const COMPARE_WITHIN_MS = 120_000;
+const READ_TIMEOUT_MS = 15_000;
+const COMPARE_TIMEOUT_MS = 120_000;
 const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nameBytesMax: 1023 };
 
 /** Leaves out the files that are declared shared, which a block job may legitimately change. */
@@ -28,7 +28,7 @@ export async function readTemplates(
   args: readonly string[],
   sharedDisks: readonly string[],
 ): Promise<readonly Template[]> {
-  const untilMs = performance.now() + READ_WITHIN_MS;
+  const untilMs = performance.now() + READ_TIMEOUT_MS;
   const templates: Template[] = [];
   for (const file of await backingFilesOf(args)) {
     const content = sharedDisks.includes(file) ? null : await readContent(file, false, untilMs);
@@ -43,7 +43,7 @@ export async function refuseOtherTemplates(
   templates: readonly Template[],
 ): Promise<void> {
   if (templates.length === 0) return;
-  const untilMs = performance.now() + COMPARE_WITHIN_MS;
+  const untilMs = performance.now() + COMPARE_TIMEOUT_MS;
   const used = await backingFilesOf(args);
   for (const { file, content } of templates.filter((each) => used.includes(each.file))) {
     const verdict = await compareContent(file, content, untilMs);
@@ -59,21 +59,21 @@ export async function refuseOtherTemplates(
 /** The backing files that the arguments or the images' headers name. */
 async function backingFilesOf(args: readonly string[]): Promise<readonly string[]> {
   const options = readCommandLine(args);
-  const isImage = (file: string): boolean => certainIdentityOf(file) !== null;
+  const isImage = (file: string): boolean => identityOrThrow(file) !== null;
   const images = options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     // The first bytes of a raw disk are the guest's, whatever they look like.
     .filter((settings) => (settings.get('format') ?? settings.get('driver')) !== 'raw')
     .flatMap((settings) => settings.texts().map(imageFile));
-  const found = new Set(backingFilesIn(options).filter(isImage));
+  const backingFiles = new Set(findBackingFiles(options).filter(isImage));
   const queue = new Set(images.filter(isImage));
   for (const image of queue) {
-    const backing = found.size < TEMPLATES_MAX ? await backingFileOf(image) : null;
+    const backing = backingFiles.size < TEMPLATES_MAX ? await backingFileOf(image) : null;
     if (backing === null || !isImage(backing)) continue;
-    found.add(backing);
+    backingFiles.add(backing);
     queue.add(backing);
   }
-  return [...found].slice(0, TEMPLATES_MAX);
+  return [...backingFiles].slice(0, TEMPLATES_MAX);
 }
 
 async function backingFileOf(image: string): Promise<string | null> {
@@ -86,7 +86,7 @@ async function backingFileOf(image: string): Promise<string | null> {
     const isNamed = at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2.nameBytesMax;
     if (header.readUInt32BE(0) !== QCOW2.magic || !isNamed) return null;
     const { buffer: name } = await handle.read(Buffer.alloc(length), 0, length, at);
-    return placed(imageFile(String(name)), dirname(image));
+    return resolveImagePath(imageFile(String(name)), dirname(image));
   } finally {
     await handle.close();
   }

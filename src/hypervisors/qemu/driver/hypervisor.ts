@@ -12,23 +12,23 @@ import type {
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
-import { receivesEarly } from '../../../protocols/qemu/destination/data-path.ts';
+import { canReceiveBeforeLaunch } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../../util/steps.ts';
-import { concernsDestination, readDiskTerms } from '../../vmm/disk-terms.ts';
+import { concernsDestination, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withImages } from '../disks/placed-images.ts';
-import { type IncomingParts, QemuIncoming } from '../incoming/incoming.ts';
+import { type IncomingDependencies, QemuIncoming } from '../incoming/incoming.ts';
 import { startDestination } from '../incoming/start.ts';
 
 /**
  * The turns of the event loop until an answer has left: the migration's actor and the link's each
  * take one, and the first timer may fire before either.
  */
-const ANSWER_TURNS = 3;
+const ANSWER_LOOP_TURNS = 3;
 
-export interface QemuHypervisorParts {
+export interface QemuHypervisorDependencies {
   readonly launcher: QemuLauncher;
   readonly clock: Clock;
   readonly disks: DiskHost;
@@ -46,25 +46,25 @@ export interface QemuHypervisorParts {
 export class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
-  readonly #parts: QemuHypervisorParts;
-  readonly #reserved: Set<Target>;
+  readonly #dependencies: QemuHypervisorDependencies;
+  readonly #reservedTargets: Set<Target>;
 
-  constructor(parts: QemuHypervisorParts) {
-    this.#parts = parts;
-    this.#reserved = parts.reserved ?? new Set();
-    if (parts.checkIncoming !== undefined) this.checkIncoming = parts.checkIncoming;
+  constructor(dependencies: QemuHypervisorDependencies) {
+    this.#dependencies = dependencies;
+    this.#reservedTargets = dependencies.reserved ?? new Set();
+    if (dependencies.checkIncoming !== undefined) this.checkIncoming = dependencies.checkIncoming;
   }
 
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {
-    this.#parts.launcher.attach(reference, done);
+    this.#dependencies.launcher.attach(reference, done);
   }
 
   kill(reference: GuestReference, done: Completion<void>): void {
-    this.#parts.launcher.kill(reference, done);
+    this.#dependencies.launcher.kill(reference, done);
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const { compareFiles } = this.#parts;
+    const { compareFiles } = this.#dependencies;
     if (compareFiles === undefined) return this.#prepare(options, done);
     compareFiles(options.description, (compared) =>
       compared.ok
@@ -74,10 +74,11 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   #prepare(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const { launcher, clock, disks: host } = this.#parts;
-    const terms = attempt(() => readDiskTerms(options.description));
-    if (!terms.ok) return launcher.defer(() => done(terms));
-    if (!concernsDestination(terms.value)) return this.#prepareMemory(false, options, done);
+    const { launcher, clock, disks: host } = this.#dependencies;
+    const diskParameters = attempt(() => readDiskParameters(options.description));
+    if (!diskParameters.ok) return launcher.defer(() => done(diskParameters));
+    if (!concernsDestination(diskParameters.value))
+      return this.#prepareMemory(false, options, done);
     const prepareMemory = (
       images: readonly PlacedImage[],
       ready: Completion<IncomingQemu>,
@@ -88,7 +89,14 @@ export class QemuHypervisor implements Hypervisor {
       this.#prepareMemory(images.length > 0, { ...options, description }, ready);
     };
     prepareWithDisks(
-      { host, clock, terms: terms.value, options, reserved: this.#reserved, prepareMemory },
+      {
+        host,
+        clock,
+        parameters: diskParameters.value,
+        options,
+        reserved: this.#reservedTargets,
+        prepareMemory,
+      },
       done,
     );
   }
@@ -98,7 +106,7 @@ export class QemuHypervisor implements Hypervisor {
     options: IncomingOptions,
     done: Completion<IncomingQemu>,
   ): void {
-    const { launcher, clock } = this.#parts;
+    const { launcher, clock } = this.#dependencies;
     const { former, mayPostcopy = false, digestKey, onStarted } = options;
     // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
     // QEMU's RAM with the pages already received, which would otherwise be freed with the process.
@@ -106,16 +114,16 @@ export class QemuHypervisor implements Hypervisor {
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
     const { isDirectOffered, mayFillEarly } = slot;
-    const wishes = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
-    const parts = { clock, launcher, slot, wishes, options };
+    const dataPathOptions = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
+    const dependencies = { clock, launcher, slot, dataPathOptions, options };
     const needsQemu = former !== undefined || hasDisks || onStarted === undefined;
-    if (receivesEarly(wishes, { mayFillEarly, needsQemu })) {
-      return launcher.defer(() => receiveEarly(parts, done));
+    if (canReceiveBeforeLaunch(dataPathOptions, { mayFillEarly, needsQemu })) {
+      return launcher.defer(() => receiveEarly(dependencies, done));
     }
-    startDestination({ slot, wishes, former }, (started) => {
+    startDestination({ slot, dataPathOptions, former }, (started) => {
       if (!started.ok) return slot.destroy(() => done(started));
       const qemu = started.value;
-      const opened = attempt(() => new QemuIncoming({ ...parts, qemu }));
+      const opened = attempt(() => new QemuIncoming({ ...dependencies, qemu }));
       if (opened.ok) return done(opened);
       qemu.guest.detach();
       slot.destroy(() => done(opened));
@@ -123,16 +131,16 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   protect(reference: GuestReference): void {
-    this.#parts.launcher.protect(reference);
+    this.#dependencies.launcher.protect(reference);
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {
-    runSteps(this.#parts.clock, this.#removeOrphans(keep), done);
+    runSteps(this.#dependencies.clock, this.#removeOrphans(keep), done);
   }
 
   *#removeOrphans(keep: ReadonlySet<string>): Steps<readonly string[]> {
     const removed: string[] = [];
-    for (const directory of this.#parts.launcher.runDirectories()) {
+    for (const directory of this.#dependencies.launcher.runDirectories()) {
       if (!isOrphan(directory, keep)) continue;
       const killed = yield* call<string | null>((done) => directory.destroy(done));
       if (killed !== null) removed.push(killed);
@@ -142,15 +150,18 @@ export class QemuHypervisor implements Hypervisor {
 }
 
 /** Answers the source first, so that its pages travel while QEMU starts. */
-function receiveEarly(parts: Omit<IncomingParts, 'qemu'>, done: Completion<IncomingQemu>): void {
-  const opened = attempt(() => new QemuIncoming({ ...parts, qemu: null }));
-  if (!opened.ok) return parts.slot.destroy(() => done(opened));
+function receiveEarly(
+  dependencies: Omit<IncomingDependencies, 'qemu'>,
+  done: Completion<IncomingQemu>,
+): void {
+  const opened = attempt(() => new QemuIncoming({ ...dependencies, qemu: null }));
+  if (!opened.ok) return dependencies.slot.destroy(() => done(opened));
   done(opened);
   // Starting a process blocks the agent for several milliseconds, so let the answer leave first.
-  afterTurns(parts.clock, ANSWER_TURNS, () => opened.value.start());
+  runAfterLoopTurns(dependencies.clock, ANSWER_LOOP_TURNS, () => opened.value.start());
 }
 
-function afterTurns(clock: Clock, turns: number, run: () => void): void {
+function runAfterLoopTurns(clock: Clock, turns: number, run: () => void): void {
   if (turns === 0) run();
-  else clock.setTimer(clock.nowUs(), () => afterTurns(clock, turns - 1, run));
+  else clock.setTimer(clock.nowUs(), () => runAfterLoopTurns(clock, turns - 1, run));
 }

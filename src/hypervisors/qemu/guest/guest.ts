@@ -25,7 +25,7 @@ import {
   type RunStateInput,
   type RunStateTag,
 } from '../../../protocols/qemu/source/run-state.ts';
-import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { openImages } from '../../../protocols/vmm/open-images.ts';
 import { checkRunState } from '../../../protocols/vmm/source/prepare.ts';
@@ -35,26 +35,26 @@ import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/step
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuHandover } from '../../vmm/handover/handover.ts';
 import { MachineRunner } from '../../vmm/machine-runner.ts';
-import { beginTalk, talk } from '../../vmm/run-dialogue.ts';
+import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
-import { Describer } from './describer.ts';
-import type { QemuGuestParts } from './parts.ts';
-import { Restorer } from './restorer.ts';
+import type { QemuGuestDependencies } from './dependencies.ts';
+import { GuestDescriber } from './describer.ts';
+import { SettingsRestorer } from './settings-restorer.ts';
 import { ShutdownWatch } from './shutdown-watch.ts';
 
 export class QemuGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   readonly process: QemuProcess;
-  readonly settings: Restorer;
+  readonly settings: SettingsRestorer;
   readonly handover: QemuHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
-  readonly #parts: QemuGuestParts;
-  readonly #describer: Describer;
+  readonly #dependencies: QemuGuestDependencies;
+  readonly #describer: GuestDescriber;
   readonly #shutdown: ShutdownWatch;
   readonly #runState: RunState;
   readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
-  readonly #reclaims: Completion<void>[] = [];
+  readonly #reclaimWaiters: Completion<void>[] = [];
   /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
   #changes = 0;
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
@@ -62,22 +62,22 @@ export class QemuGuest implements Guest {
   #onExit: (error: DwcpError | null) => void = () => {};
   #exit: { readonly error: DwcpError | null } | null = null;
 
-  constructor(parts: QemuGuestParts) {
-    const { process, clock } = parts;
+  constructor(dependencies: QemuGuestDependencies) {
+    const { process, clock } = dependencies;
     this.reference = process.reference;
-    this.description = parts.description;
+    this.description = dependencies.description;
     this.process = process;
-    this.settings = new Restorer(parts);
+    this.settings = new SettingsRestorer(dependencies);
     const { storage, reference } = process;
     this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
-    this.#parts = parts;
-    this.#describer = new Describer(parts, this.settings);
+    this.#dependencies = dependencies;
+    this.#describer = new GuestDescriber(dependencies, this.settings);
     this.#shutdown = new ShutdownWatch(process);
     this.#runState = new RunState(this.reference.name, process.pauseCause());
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
-    process.onEvent(() => this.#noteChange());
+    process.onEvent(() => this.#countChange());
   }
 
   get isUnchanged(): boolean {
@@ -88,8 +88,8 @@ export class QemuGuest implements Guest {
     return this.#describer.memory;
   }
 
-  describe(wishes: MigrationRequestOptions, done: Completion<GuestDescription>): void {
-    this.#run(this.#describer.describe(wishes), done);
+  describe(options: MigrationRequestOptions, done: Completion<GuestDescription>): void {
+    this.#run(this.#describer.describe(options), done);
   }
 
   /**
@@ -97,8 +97,8 @@ export class QemuGuest implements Guest {
    * Hot-plugging a device can change that reason without any event. Errors are ignored, because
    * every migration checks again before it starts.
    */
-  lookAtNeeds(done: Completion<void>): void {
-    this.#parts.inspector.readNeeds(this.needs, (needs) => {
+  refreshNeeds(done: Completion<void>): void {
+    this.#dependencies.inspector.readNeeds(this.needs, (needs) => {
       if (needs.ok) this.needs = needs.value;
       done(succeeded(undefined));
     });
@@ -111,13 +111,13 @@ export class QemuGuest implements Guest {
   }
 
   hasCrashed(done: Completion<boolean | null>): void {
-    this.#run(this.#shutdown.hasCrashed(this.#parts.clock), done);
+    this.#run(this.#shutdown.hasCrashed(this.#dependencies.clock), done);
   }
 
   state(done: Completion<GuestState>): void {
     // Read before asking, so that an event that overtakes the answer is not forgotten.
     const changes = this.#changes;
-    runSteps(this.#parts.clock, this.#state(), (state) => {
+    runSteps(this.#dependencies.clock, this.#state(), (state) => {
       // No event tells that a process was frozen or thawed.
       const isLasting = state.ok && state.value !== 'fenced';
       this.#changesSeen = isLasting && this.memory !== null ? changes : null;
@@ -127,7 +127,7 @@ export class QemuGuest implements Guest {
 
   images(done: Completion<readonly OpenImage[]>): void {
     // Read /proc first: a successful query then proves that the process was alive during the read.
-    const places = this.#parts.inspector.imagePlaces();
+    const places = this.#dependencies.inspector.imagePlaces();
     this.process.execute('query-block', {}, (query) =>
       done(query.ok ? succeeded(openImages(query.value, places)) : query),
     );
@@ -135,15 +135,15 @@ export class QemuGuest implements Guest {
 
   /** Always null: dwcp cannot see the workload inside a VM. */
   workload(done: Completion<WorkloadReport | null>): void {
-    this.#parts.memory.host.later(() => done(succeeded(null)));
+    this.#dependencies.memory.host.later(() => done(succeeded(null)));
   }
 
   dirtyRate(done: Completion<number>): void {
-    this.#run(measureDirtyRate(this.process, this.#parts.clock), done);
+    this.#run(measureDirtyRate(this.process, this.#dependencies.clock), done);
   }
 
   lastScanMs(): number {
-    return this.#parts.memory.lastScanMs?.() ?? 0;
+    return this.#dependencies.memory.lastScanMs?.() ?? 0;
   }
 
   preflight(options: PreflightOptions, done: Completion<void>): void {
@@ -151,7 +151,7 @@ export class QemuGuest implements Guest {
   }
 
   unfence(done: Completion<void>): void {
-    this.#run(this.#unfence(), done);
+    this.#run(this.#unfreeze(), done);
   }
 
   arrivePaused(done: Completion<Guest>): void {
@@ -165,16 +165,16 @@ export class QemuGuest implements Guest {
   settle(): void {
     this.settings.end();
     this.#restoreSoon();
-    this.#noteOwn(() => {
-      this.#parts.disks.settle();
-      this.#parts.files.ownTpmState?.();
-      this.#parts.files.place();
+    this.#recordOwnPauseCause(() => {
+      this.#dependencies.disks.settle();
+      this.#dependencies.files.ownTpmState?.();
+      this.#dependencies.files.place();
     });
   }
 
   /** A failure must not keep the VM paused, and `settle` tries again. */
   beforeResume(): void {
-    attempt(() => this.#parts.files.ownTpmState?.());
+    attempt(() => this.#dependencies.files.ownTpmState?.());
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
@@ -227,8 +227,11 @@ export class QemuGuest implements Guest {
     // A VM that has just arrived needs the processors, and the probe stops it for a moment.
     if (!this.settings.isRestoring) yield* this.#describer.probeOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
-    if (!this.settings.isMigrating) yield* call<void>((done) => this.lookAtNeeds(done));
-    const { running } = yield* talk(process, ask<{ readonly running: unknown }>('query-status'));
+    if (!this.settings.isMigrating) yield* call<void>((done) => this.refreshNeeds(done));
+    const { running } = yield* dialogueSteps(
+      process,
+      runCommand<{ readonly running: unknown }>('query-status'),
+    );
     const runs = running === true;
     this.#runner.send({ type: 'polled', runs, cause: runs ? 'own' : process.pauseCause() });
     return runs ? 'running' : 'paused';
@@ -236,16 +239,19 @@ export class QemuGuest implements Guest {
 
   /** Any other state, such as an I/O error or a finished migration, is not an operator's pause. */
   *#unpause(): Steps<void> {
-    const { status } = yield* talk(this.process, ask<{ readonly status: unknown }>('query-status'));
-    if (status === 'paused') yield* talk(this.process, ask('cont'));
-    if (status === 'suspended') yield* talk(this.process, ask('system_wakeup'));
+    const { status } = yield* dialogueSteps(
+      this.process,
+      runCommand<{ readonly status: unknown }>('query-status'),
+    );
+    if (status === 'paused') yield* dialogueSteps(this.process, runCommand('cont'));
+    if (status === 'suspended') yield* dialogueSteps(this.process, runCommand('system_wakeup'));
   }
 
   *#preflight(options: PreflightOptions): Steps<void> {
-    const { inspector, disks } = this.#parts;
+    const { inspector, disks } = this.#dependencies;
     const { allowPostcopy, launchJson, isRepeat } = options;
     const isDirect = allowPostcopy !== true && this.#offersDirect(launchJson);
-    const runState = beginTalk(this.process, checkRunState(this.reference.name));
+    const runState = startDialogueSteps(this.process, checkRunState(this.reference.name));
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
     yield* runState;
     if (isRepeat)
@@ -254,30 +260,30 @@ export class QemuGuest implements Guest {
       yield* call<void>((done) => this.settings.whileIdle((tried) => disks.tryServer(tried), done));
   }
 
-  *#unfence(): Steps<void> {
+  *#unfreeze(): Steps<void> {
     this.beforeResume();
     yield* this.#reclaim(() => this.settle());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
-    yield* tryCall<void>((done) => this.#parts.disks.stopServer(done));
+    yield* tryCall<void>((done) => this.#dependencies.disks.stopServer(done));
   }
 
   /**
    * Resumes a VM that a migration paused. QEMU's original migration settings are restored only
    * afterwards, so that this adds nothing to the downtime.
    */
-  *#reclaim(note: () => void): Steps<void> {
+  *#reclaim(writeRecord: () => void): Steps<void> {
     try {
       yield* call<void>((done) => {
-        this.#reclaims.push(done);
+        this.#reclaimWaiters.push(done);
         this.#runner.send({ type: 'reclaim', cause: this.process.pauseCause() });
       });
     } finally {
       this.settings.end();
     }
-    const noted = attempt(note);
+    const recorded = attempt(writeRecord);
     yield* this.settings.restore();
-    if (!noted.ok) throw noted.error;
+    if (!recorded.ok) throw recorded.error;
   }
 
   *#arrivePaused(): Steps<Guest> {
@@ -305,13 +311,14 @@ export class QemuGuest implements Guest {
     // A crashed agent may have left the VM paused, which this migration would mistake for an
     // operator's pause. Resuming it is safe: the replicated log has just accepted this migration,
     // which proves that this host owns the VM.
-    if (this.process.pauseCause() !== 'own') yield* this.#reclaim(() => this.#noteOwn());
+    if (this.process.pauseCause() !== 'own')
+      yield* this.#reclaim(() => this.#recordOwnPauseCause());
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
-      ...this.#parts,
+      ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#reclaim(() => this.#noteOwn(() => this.#parts.disks.settle())),
+          this.#reclaim(() => this.#recordOwnPauseCause(() => this.#dependencies.disks.settle())),
           done,
         ),
       kill: (done: Completion<void>) => this.kill(done),
@@ -331,7 +338,7 @@ export class QemuGuest implements Guest {
 
   *#release(): Steps<void> {
     yield* this.settings.restore();
-    this.#parts.files.release();
+    this.#dependencies.files.release();
     this.detach();
   }
 
@@ -340,20 +347,20 @@ export class QemuGuest implements Guest {
     return (readLaunchMemory(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
-  #noteOwn(noteMore: () => void = () => {}): void {
-    const noted = attempt(() => {
-      this.process.notePauseCause('own');
-      noteMore();
+  #recordOwnPauseCause(recordMore: () => void = () => {}): void {
+    const recorded = attempt(() => {
+      this.process.recordPauseCause('own');
+      recordMore();
     });
-    this.#runner.send({ type: 'noted', isDone: noted.ok });
-    this.#noteChange();
-    if (!noted.ok) throw noted.error;
+    this.#runner.send({ type: 'noted', isDone: recorded.ok });
+    this.#countChange();
+    if (!recorded.ok) throw recorded.error;
   }
 
   #perform(effect: RunStateEffect): void {
     switch (effect.type) {
       case 'reclaimed':
-        for (const done of this.#reclaims.splice(0)) done(effect.outcome);
+        for (const done of this.#reclaimWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
         return void attempt(() => this.settle());
@@ -367,7 +374,7 @@ export class QemuGuest implements Guest {
     }
   }
 
-  #noteChange(): void {
+  #countChange(): void {
     this.#changes += 1;
   }
 
@@ -376,8 +383,8 @@ export class QemuGuest implements Guest {
   }
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
-    runSteps(this.#parts.clock, steps, (outcome) => {
-      this.#noteChange();
+    runSteps(this.#dependencies.clock, steps, (outcome) => {
+      this.#countChange();
       done(outcome);
     });
   }

@@ -20,7 +20,7 @@ export function pressPowerButtons(host: UnmanagedQemus, timeoutMs: number, done:
   const core = new PowerButtons(clock.nowUs() + timeoutMs * 1000);
   const poll = (): void => step({ type: 'poll', nowUs: clock.nowUs(), qemus: host.list() });
   const begin = (qemu: string): void =>
-    runSteps(clock, press(host, qemu), (state) =>
+    runSteps(clock, pressPowerButton(host, qemu), (state) =>
       step({ type: 'pressed', qemu, guest: state.ok ? state.value : 'unknown' }),
     );
   const step = (input: ButtonInput): void => {
@@ -33,7 +33,7 @@ export function pressPowerButtons(host: UnmanagedQemus, timeoutMs: number, done:
   poll();
 }
 
-function* press(host: UnmanagedQemus, qemu: string): Steps<'running' | 'paused'> {
+function* pressPowerButton(host: UnmanagedQemus, qemu: string): Steps<'running' | 'paused'> {
   const monitor = yield* call<Monitor>((done) => host.connect(qemu, done));
   try {
     yield* call((done) => monitor.execute('system_powerdown', {}, done));

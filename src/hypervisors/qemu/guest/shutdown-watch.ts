@@ -23,7 +23,7 @@ export class ShutdownWatch {
   /** The exit may be seen before QEMU's last events have been read. */
   *hasCrashed(clock: Clock): Steps<boolean | null> {
     for (let polls = 0; polls < POLLS_MAX && this.#hasCrashed === null; polls += 1) {
-      if (this.#process.hasHeardAll) return true;
+      if (this.#process.hasDeliveredAllEvents) return true;
       yield* sleep(clock, POLL_MS);
     }
     return this.#hasCrashed;

@@ -13,7 +13,7 @@ import { chardevOf, listeningPath, withChardevs } from '../chardevs.ts';
 /** A file that QEMU always writes from its start, because its format has a header. */
 interface Recording {
   readonly path: string;
-  readonly movedTo: (path: string) => CommandOption;
+  readonly withPath: (path: string) => CommandOption;
 }
 
 /** Their paths as the arguments spell them, except for those in the run directory. */
@@ -24,27 +24,30 @@ export function createdFiles(args: readonly string[]): readonly string[] {
     const isCreated = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
     return [isCreated ? chardev.get('path') : listeningPath(chardev), chardev.get('logfile')];
   });
-  return paths.filter(isOutside);
+  return paths.filter(isOutsideRunDirectory);
 }
 
 /**
  * Rewrites the arguments of a VM that may have run elsewhere. Its logs may be on shared
  * storage, or left from an earlier stay, so none is emptied. No socket waits for a client.
  */
-export function continued(args: readonly string[], folder: string): readonly string[] {
+export function withAppendingOutputs(
+  args: readonly string[],
+  workingDirectory: string,
+): readonly string[] {
   const options = withChardevs(readCommandLine(args), (chardev) => {
     const backend = chardev.get('backend');
     const waits =
       chardev.isOn('server') &&
       (chardev.has('wait') ? chardev.isOn('wait') : !chardev.has('nowait'));
     const changes = {
-      ...(backend === 'file' && isOutside(chardev.get('path')) ? { append: 'on' } : {}),
-      ...(isOutside(chardev.get('logfile')) ? { logappend: 'on' } : {}),
+      ...(backend === 'file' && isOutsideRunDirectory(chardev.get('path')) ? { append: 'on' } : {}),
+      ...(isOutsideRunDirectory(chardev.get('logfile')) ? { logappend: 'on' } : {}),
       ...(backend === 'socket' && waits ? { wait: 'off' } : {}),
     };
     return Object.keys(changes).length === 0 ? chardev : chardev.with(changes);
   });
-  return writeCommandLine(options.map((option) => recordedBeside(option, folder)));
+  return writeCommandLine(options.map((option) => withNextRecordingPath(option, workingDirectory)));
 }
 
 export function recordingOf(option: CommandOption): Recording | null {
@@ -52,7 +55,7 @@ export function recordingOf(option: CommandOption): Recording | null {
   const inKey = (settings: Settings, key: string, usual: string | null): Recording | null => {
     const path = settings.get(key) ?? usual;
     if (path === null) return null;
-    return { path, movedTo: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
+    return { path, withPath: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
   };
   const settings = Settings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
   if (name === 'device') return inKey(settings, 'pcap', null);
@@ -64,14 +67,14 @@ export function recordingOf(option: CommandOption): Recording | null {
 }
 
 /** A recording cannot be appended to, so it continues in the first unused one of PATH.1, PATH.2 and so on. */
-function recordedBeside(option: CommandOption, folder: string): CommandOption {
+function withNextRecordingPath(option: CommandOption, workingDirectory: string): CommandOption {
   const recording = recordingOf(option);
   if (recording === null) return option;
   let path = recording.path;
-  for (let count = 1; hasContent(resolve(folder, path)); count += 1) {
+  for (let count = 1; hasContent(resolve(workingDirectory, path)); count += 1) {
     path = `${recording.path}.${count}`;
   }
-  return path === recording.path ? option : recording.movedTo(path);
+  return path === recording.path ? option : recording.withPath(path);
 }
 
 function hasContent(path: string): boolean {
@@ -89,6 +92,6 @@ function socketsOf({ name, value }: CommandOption): readonly (string | null)[] {
   return settings.texts().map((text) => /^unix:(.+)$/s.exec(text)?.[1] ?? null);
 }
 
-function isOutside(path: string | null): path is string {
+function isOutsideRunDirectory(path: string | null): path is string {
   return path !== null && path !== '' && !path.startsWith(RUN_DIRECTORY);
 }

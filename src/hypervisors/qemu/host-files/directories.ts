@@ -20,7 +20,7 @@ import { ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.t
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { Account } from '../../vmm/host/account.ts';
-import { SELDOM } from '../../vmm/parse-options.ts';
+import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 export interface Permissions {
   readonly uid: number;
@@ -41,27 +41,27 @@ const schema = z.record(
   z.string(),
   z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
 );
-const USUAL_MODE = 0o755;
+const DEFAULT_MODE = 0o755;
 const SEARCHABLE = 0o011;
-const OF_OTHERS = 0o077;
+const GROUP_AND_OTHER_BITS = 0o077;
 /** Nothing that a peer asks for is writable by everybody, or has a set-id bit. */
 const MODE_MAX = 0o775;
 /** Programs that run as root read their configuration from directories of these names. */
-const CONFIGURES = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
+const CONFIG_DIRECTORY_PATTERN = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
 
 export function permissionsOf(paths: readonly string[]): SourcePermissions {
-  const found: Record<string, Permissions> = {};
+  const permissionsByPath: Record<string, Permissions> = {};
   for (const path of new Set(paths.flatMap(withAncestors))) {
     if (!existsSync(path)) continue;
     const { uid, gid, mode } = statSync(path);
-    found[path] = { uid, gid, mode: mode & 0o777 };
+    permissionsByPath[path] = { uid, gid, mode: mode & 0o777 };
   }
-  return found;
+  return permissionsByPath;
 }
 
 /** Validates a peer's description. A malformed one counts as none. */
 export function asPermissions(value: unknown): SourcePermissions {
-  return schema.safeParse(value, SELDOM).data ?? {};
+  return schema.safeParse(value, JITLESS_PARSE_OPTIONS).data ?? {};
 }
 
 /** Whether `path` lies below an allowed directory, after all symbolic links are followed. */
@@ -69,7 +69,7 @@ export function isAllowed(path: string, allowed: QemuAllowed = {}): boolean {
   const real = realPath(path);
   return (allowed.directories ?? ALLOWED_DIRECTORIES).some((directory) => {
     const top = join(realPath(directory), '/');
-    return `${real}/`.startsWith(top) && !CONFIGURES.test(real.slice(top.length - 1));
+    return `${real}/`.startsWith(top) && !CONFIG_DIRECTORY_PATTERN.test(real.slice(top.length - 1));
   });
 }
 
@@ -94,7 +94,7 @@ export function provideDirectory(directory: string, owners: Owners): void {
     // Go through a descriptor, because a local user could replace the name with a link.
     const fd = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
     try {
-      fchmodSync(fd, ((owners.permissions[path]?.mode ?? USUAL_MODE) & MODE_MAX) | 0o700);
+      fchmodSync(fd, ((owners.permissions[path]?.mode ?? DEFAULT_MODE) & MODE_MAX) | 0o700);
       fchownSync(fd, ...ownerOf(path, owners));
     } finally {
       closeSync(fd);
@@ -106,7 +106,7 @@ export function provideDirectory(directory: string, owners: Owners): void {
  * Gives a socket or log that QEMU has just created as root to the VM's user, if its `original` at
  * the source was theirs.
  */
-export function handOver(path: string, owners: Owners, original: string = path): void {
+export function chownToVmUser(path: string, owners: Owners, original: string = path): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
   if (stat.isSocket() || stat.isFile()) lchownSync(path, ...ownerOf(original, owners));
@@ -116,12 +116,12 @@ export function handOver(path: string, owners: Owners, original: string = path):
 export function makeSearchable(directory: string): void {
   const { mode } = statSync(directory);
   if ((mode & SEARCHABLE) === SEARCHABLE) return;
-  for (const name of (mode & OF_OTHERS) === 0 ? readdirSync(directory) : []) {
+  for (const name of (mode & GROUP_AND_OTHER_BITS) === 0 ? readdirSync(directory) : []) {
     const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
     if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
     // A directory that is only searchable was opened on purpose.
-    if ([0, SEARCHABLE].includes(entry.mode & OF_OTHERS)) continue;
-    chmodSync(join(directory, name), entry.mode & ~OF_OTHERS);
+    if ([0, SEARCHABLE].includes(entry.mode & GROUP_AND_OTHER_BITS)) continue;
+    chmodSync(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
   }
   chmodSync(directory, mode | SEARCHABLE);
 }

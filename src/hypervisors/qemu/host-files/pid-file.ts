@@ -5,7 +5,7 @@
 import { lstatSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, folderOf, textOf } from '../../vmm/find-process.ts';
+import { commandLine, textOf, workingDirectoryOf } from '../../vmm/find-process.ts';
 
 const BYTES_MAX = 16;
 
@@ -13,7 +13,7 @@ const BYTES_MAX = 16;
 export function pidFileOf(pid: number): string | null {
   const options = readCommandLine(commandLine(pid).slice(1));
   const path = options.findLast(({ name }) => name === 'pidfile')?.value ?? null;
-  return path === null ? null : resolve(folderOf(pid), path);
+  return path === null ? null : resolve(workingDirectoryOf(pid), path);
 }
 
 /** Replaces only the pid file of a QEMU, or of a process that has ended. */

@@ -31,8 +31,8 @@ const TRIALS: ReadonlyMap<string, (value: string, trial: Trial) => string> = new
   ['netdev', trialNetwork],
   ['nic', trialNetwork],
   ['net', trialNetwork],
-  ['object', (value, trial) => trialMemoryFile(switchedOff(value, 'prealloc'), trial)],
-  ['overcommit', (value) => switchedOff(value, 'mem-lock')],
+  ['object', (value, trial) => trialMemoryFile(withSettingOff(value, 'prealloc'), trial)],
+  ['overcommit', (value) => withSettingOff(value, 'mem-lock')],
   ['vnc', withScratchSockets],
   ['display', withScratchSockets],
   ['spice', trialSpice],
@@ -56,24 +56,24 @@ export function canBeTried(args: readonly string[]): boolean {
 export function trialArguments(
   vm: string,
   args: readonly string[],
-  folder: string,
+  workingDirectory: string,
 ): readonly string[] {
-  const trial = trialOf(vm, folder);
+  const trial = trialOf(vm, workingDirectory);
   const options = withChardevs(readCommandLine(args), (chardev) => trialChardev(chardev, trial));
-  const tried = options.map((option) => {
+  const trialOptions = options.map((option) => {
     const { name, value } = option;
     const recording = recordingOf(option);
-    if (recording !== null) return recording.movedTo(trial.scratch());
+    if (recording !== null) return recording.withPath(trial.scratch());
     const rewrite = TRIALS.get(name);
     return rewrite === undefined || value === null
       ? option
       : { name, value: rewrite(value, trial) };
   });
-  return writeCommandLine(tried.filter(({ name }) => name !== 'mem-prealloc'));
+  return writeCommandLine(trialOptions.filter(({ name }) => name !== 'mem-prealloc'));
 }
 
 /** Allocating a large VM's RAM would take minutes, and the check of free memory covers it. */
-function switchedOff(value: string, key: string): string {
+function withSettingOff(value: string, key: string): string {
   const settings = Settings.read(value, 'qom-type');
   if (!settings.isOn(key)) return value;
   return String(settings.with({ [key]: value.startsWith('{') ? false : 'off' }));
@@ -85,7 +85,7 @@ function needsServer({ name, value }: CommandOption): boolean {
   return ['type', 'driver', 'qom-type'].some((key) => NEEDS_SERVER.test(settings.get(key) ?? ''));
 }
 
-function trialOf(vm: string, folder: string): Trial {
+function trialOf(vm: string, workingDirectory: string): Trial {
   let count = 0;
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', `"${vm}" needs ${what}`, { hint });
@@ -93,7 +93,7 @@ function trialOf(vm: string, folder: string): Trial {
   return {
     scratch: () => `${RUN_DIRECTORY}/scratch-${++count}`,
     needFile: (path) => {
-      if (existsSync(resolve(folder, path))) return;
+      if (existsSync(resolve(workingDirectory, path))) return;
       refuse(`${path}, which this host lacks`, 'Create it there, or start the program that does.');
     },
     needPort: (host, port) => {
@@ -106,8 +106,10 @@ function trialOf(vm: string, folder: string): Trial {
   };
 }
 
-function trialChardev(given: Settings, trial: Trial): Settings {
-  const chardev = given.has('logfile') ? given.with({ logfile: trial.scratch() }) : given;
+function trialChardev(originalSettings: Settings, trial: Trial): Settings {
+  const chardev = originalSettings.has('logfile')
+    ? originalSettings.with({ logfile: trial.scratch() })
+    : originalSettings;
   const backend = chardev.get('backend');
   const path = chardev.get('path');
   // What lies in the run directory was made for this QEMU.
@@ -164,8 +166,8 @@ function trialNetwork(value: string, trial: Trial): string {
     trial.needPort(flat.get('addr.host') ?? '', flat.get('addr.port') ?? '');
   }
   // A backend that is connected to nothing, on a port that the kernel picks.
-  const kept = settings.without((key) => !/^(?:id|model|mac|name)$/.test(key));
-  return String(kept.with({ type: 'socket', listen: '127.0.0.1:0' }));
+  const nicSettings = settings.without((key) => !/^(?:id|model|mac|name)$/.test(key));
+  return String(nicSettings.with({ type: 'socket', listen: '127.0.0.1:0' }));
 }
 
 /** QEMU creates a memory backend's file, or sets the size of an empty one. */

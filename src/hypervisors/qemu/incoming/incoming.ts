@@ -14,7 +14,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { Remarks } from '../../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { Arrival } from '../../../protocols/qemu/destination/arrival.ts';
 import type {
   ArrivalEffect,
@@ -40,12 +40,12 @@ import { MachineRunner } from '../../vmm/machine-runner.ts';
 import { startDestination, type WaitingQemu } from './start.ts';
 import { IncomingTransfers } from './transfers.ts';
 
-export interface IncomingParts {
+export interface IncomingDependencies {
   readonly clock: Clock;
   readonly launcher: Pick<QemuLauncher, 'defer'>;
   /** The RAM and run directory reserved for the incoming VM. Closed when the migration ends. */
   readonly slot: DestinationSlot;
-  readonly wishes: DataPathOptions;
+  readonly dataPathOptions: DataPathOptions;
   /** Null to receive pages at once on the direct path. The caller must then call `start`. */
   readonly qemu: WaitingQemu | null;
   readonly options: IncomingOptions;
@@ -56,13 +56,13 @@ const DIRECT: DestinationPath = { kind: 'direct', reason: null };
 export class QemuIncoming implements IncomingQemu {
   readonly endpoint: IncomingEndpoint;
   readonly keepsPages: boolean;
-  readonly #parts: IncomingParts;
+  readonly #dependencies: IncomingDependencies;
   readonly #transfers: IncomingTransfers;
   readonly #runner: MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
-  #current: WaitingQemu | null;
+  #currentQemu: WaitingQemu | null;
   #onLoaded: Completion<void> = () => {};
   /** The answer to a load that has succeeded, while the network hook still runs. */
-  #heldAnswer: (() => void) | null = null;
+  #deferredLoadAnswer: (() => void) | null = null;
   #onResumed: Completion<Guest> = () => {};
   readonly #onEnded: Record<Ending, (() => void)[]> = {
     arrivePaused: [],
@@ -71,15 +71,15 @@ export class QemuIncoming implements IncomingQemu {
     detach: [],
   };
   /** The last output of a QEMU that died. Saved here because its replacement overwrites the log. */
-  #deadOutput: string | null = null;
+  #deadQemuOutput: string | null = null;
 
   /** Throws when the link is closed or the RAM cannot be mapped. */
-  constructor(parts: IncomingParts) {
-    const { clock, slot, qemu, options } = parts;
+  constructor(dependencies: IncomingDependencies) {
+    const { clock, slot, qemu, options } = dependencies;
     const path = qemu?.path ?? DIRECT;
     const isDirect = path.kind === 'direct';
-    this.#parts = parts;
-    this.#current = qemu;
+    this.#dependencies = dependencies;
+    this.#currentQemu = qemu;
     this.keepsPages = isDirect && slot.keepsRam;
     const arrival = new Arrival({
       isDirect,
@@ -88,7 +88,8 @@ export class QemuIncoming implements IncomingQemu {
     });
     this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
       machine: {
-        step: (input) => arrival.step(input.type === 'exited' ? this.#death('exited') : input),
+        step: (input) =>
+          arrival.step(input.type === 'exited' ? this.#qemuLostInput('exited') : input),
       },
       process: qemu?.guest.process ?? null,
       clock,
@@ -97,11 +98,11 @@ export class QemuIncoming implements IncomingQemu {
     this.#transfers = new IncomingTransfers({
       slot,
       path,
-      wishes: parts.wishes,
+      dataPathOptions: dependencies.dataPathOptions,
       incoming: options,
       qemuPath: qemu?.streamPath ?? null,
-      onEvent: (event) => this.#carried(event),
-      onLost: () => this.#runner.send(this.#death('droppedStream')),
+      onEvent: (event) => this.#onReceiveEvent(event),
+      onLost: () => this.#runner.send(this.#qemuLostInput('droppedStream')),
     });
     this.endpoint = this.#transfers.endpoint;
     if (qemu !== null) this.#runner.listen();
@@ -113,16 +114,16 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   get #qemu(): WaitingQemu {
-    assert(this.#current !== null, 'the destination QEMU has started');
-    return this.#current;
+    assert(this.#currentQemu !== null, 'the destination QEMU has started');
+    return this.#currentQemu;
   }
 
   get process(): QemuProcess {
     return this.#qemu.guest.process;
   }
 
-  get remarks(): Remarks | null {
-    return this.#parts.slot.remarks ?? null;
+  get remarks(): MigrationWarnings | null {
+    return this.#dependencies.slot.remarks ?? null;
   }
 
   get reference(): GuestReference {
@@ -130,7 +131,7 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   recheck(done: Completion<void>): void {
-    if (this.#current?.recheck) this.#current.recheck(done);
+    if (this.#currentQemu?.recheck) this.#currentQemu.recheck(done);
     else this.#answer(done, succeeded(undefined));
   }
 
@@ -155,7 +156,7 @@ export class QemuIncoming implements IncomingQemu {
 
   resume(done: Completion<Guest>): void {
     this.#onResumed = done;
-    this.#current?.guest.beforeResume();
+    this.#currentQemu?.guest.beforeResume();
     this.#runner.send({ type: 'resume' });
   }
 
@@ -165,63 +166,63 @@ export class QemuIncoming implements IncomingQemu {
 
   suspend(done: Completion<Guest>): void {
     this.#end('suspend', () => {
-      const guest = this.#current?.guest;
+      const guest = this.#currentQemu?.guest;
       this.#answer(done, guest ? succeeded(guest) : failed(this.#errorOf('did not start')));
     });
   }
 
   detach(): void {
-    this.#end('detach', () => this.#current?.guest.detach());
+    this.#end('detach', () => this.#currentQemu?.guest.detach());
   }
 
   discard(done: Completion<void>): void {
     this.#end('discard', () => {
-      if (this.#current === null) this.#parts.slot.destroy(done);
-      else this.#current.guest.kill(done);
+      if (this.#currentQemu === null) this.#dependencies.slot.destroy(done);
+      else this.#currentQemu.guest.kill(done);
     });
   }
 
-  #end(how: Ending, finish: () => void): void {
+  #end(ending: Ending, finish: () => void): void {
     this.#releaseAnswer();
-    this.#onEnded[how].push(finish);
-    this.#runner.send({ type: 'end', how });
+    this.#onEnded[ending].push(finish);
+    this.#runner.send({ type: 'end', how: ending });
   }
 
   get #isRepeatable(): boolean {
     return this.#transfers.feeder.isRepeatable;
   }
 
-  #death(type: 'exited' | 'droppedStream'): ArrivalInput {
+  #qemuLostInput(type: 'exited' | 'droppedStream'): ArrivalInput {
     const { isRepeatable, hasBegun = false } = this.#transfers.feeder;
     return { type, isRepeatable, hasBegun };
   }
 
-  #carried(event: ByteReceiveEvent): void {
+  #onReceiveEvent(event: ByteReceiveEvent): void {
     if (event.type === 'connected') return;
     if (event.type === 'return') this.#runner.send({ type: 'returned', bytes: event.bytes });
     else this.#runner.send({ type: 'streamEnded', event, isRepeatable: this.#isRepeatable });
   }
 
   #perform(effect: ArrivalEffect): void {
-    const { options, slot } = this.#parts;
+    const { options, slot } = this.#dependencies;
     switch (effect.type) {
       case 'sendReturn':
-        return this.#transfers.feeder.say(effect.bytes);
+        return this.#transfers.feeder.sendToSource(effect.bytes);
       case 'revoke':
-        return this.#try('revoked', () => this.#transfers.revoke());
+        return this.#runAndReport('revoked', () => this.#transfers.revoke());
       case 'settle':
-        return this.#try('settled', () => this.#qemu.guest.settle());
+        return this.#runAndReport('settled', () => this.#qemu.guest.settle());
       case 'relaunch':
         return this.#relaunch();
       case 'reconnect':
-        return this.#try('reconnected', () => {
+        return this.#runAndReport('reconnected', () => {
           this.#transfers.feeder.replace(this.#qemu.streamPath);
           this.#runner.listen(this.process);
         });
       case 'checkAlive':
         return void this.process.exitError();
       case 'keepDigests':
-        return this.#transfers.keepDigests();
+        return this.#transfers.saveDigests();
       case 'closeTransfers':
         this.#runner.stopListening();
         return this.#transfers.close();
@@ -231,7 +232,7 @@ export class QemuIncoming implements IncomingQemu {
         return options.onStarted?.(this.reference);
       case 'reportReplaced':
         options.onReplaced?.(this.reference, this.#errorOf(effect.failure).message);
-        this.#deadOutput = null;
+        this.#deadQemuOutput = null;
         return;
       case 'reportFailure':
         return options.onFailure(this.#errorOf(effect.failure));
@@ -247,18 +248,18 @@ export class QemuIncoming implements IncomingQemu {
   /** Waits for the network hook, because the source hears no remark after the VM has resumed. */
   #answerLoad(failure: Failure | null): void {
     const [done, outcome] = [this.#onLoaded, this.#outcomeOf(failure, undefined)];
-    if (!outcome.ok || !this.#current?.awaitNetworkHook) return this.#answer(done, outcome);
-    this.#heldAnswer = () => this.#answer(done, outcome);
-    this.#current.awaitNetworkHook(() => this.#releaseAnswer());
+    if (!outcome.ok || !this.#currentQemu?.awaitNetworkHook) return this.#answer(done, outcome);
+    this.#deferredLoadAnswer = () => this.#answer(done, outcome);
+    this.#currentQemu.awaitNetworkHook(() => this.#releaseAnswer());
   }
 
   #releaseAnswer(): void {
-    this.#heldAnswer?.();
-    this.#heldAnswer = null;
+    this.#deferredLoadAnswer?.();
+    this.#deferredLoadAnswer = null;
   }
 
   #relaunch(): void {
-    this.#deadOutput ??= this.process.lastOutput();
+    this.#deadQemuOutput ??= this.process.lastOutput();
     // The old QEMU's exit may be reported late, and must not count as a second death.
     this.#runner.stopListening();
     this.#qemu.guest.detach();
@@ -266,20 +267,20 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   #launch(agreedPath: DestinationPath): void {
-    const { slot, wishes } = this.#parts;
-    const isFirst = this.#current === null;
-    startDestination({ slot, wishes, agreedPath, isFirst }, (outcome) => {
-      if (outcome.ok) this.#current = outcome.value;
+    const { slot, dataPathOptions } = this.#dependencies;
+    const isFirst = this.#currentQemu === null;
+    startDestination({ slot, dataPathOptions, agreedPath, isFirst }, (outcome) => {
+      if (outcome.ok) this.#currentQemu = outcome.value;
       this.#runner.send({ type: 'relaunched', outcome, isRepeatable: this.#isRepeatable });
     });
   }
 
-  #try(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
+  #runAndReport(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
     this.#runner.send({ type, outcome: attempt(work) });
   }
 
   #answer<T>(done: Completion<T>, outcome: Outcome<T>): void {
-    this.#parts.launcher.defer(() => done(outcome));
+    this.#dependencies.launcher.defer(() => done(outcome));
   }
 
   #outcomeOf<T>(failure: Failure | null, value: T): Outcome<T> {
@@ -288,7 +289,7 @@ export class QemuIncoming implements IncomingQemu {
 
   #errorOf(failure: Failure): DwcpError {
     if (typeof failure !== 'string') return failure;
-    const output = this.#deadOutput ?? this.#current?.guest.process.lastOutput() ?? '';
+    const output = this.#deadQemuOutput ?? this.#currentQemu?.guest.process.lastOutput() ?? '';
     const what = `the destination QEMU ${failure}${output === '' ? '' : `: ${output}`}`;
     return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'Check that both hosts have a compatible QEMU version and the devices that the VM uses.',

@@ -17,7 +17,7 @@ import { runDialogue } from '../../vmm/run-dialogue.ts';
 
 export interface StartRequest {
   readonly slot: DestinationSlot;
-  readonly wishes: DataPathOptions;
+  readonly dataPathOptions: DataPathOptions;
   /** The destination QEMU of an interrupted attempt at this migration. It is killed first. */
   readonly former?: Guest | undefined;
   /** The data path, if it was already agreed with the source. */
@@ -35,8 +35,13 @@ export interface WaitingQemu extends LaunchedQemu {
  * failure, no QEMU process is left running.
  */
 export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
-  const { slot, wishes, former, agreedPath = null, isFirst = true } = request;
-  const machine = new Startup({ wishes, hasFormer: former !== undefined, agreedPath, isFirst });
+  const { slot, dataPathOptions, former, agreedPath = null, isFirst = true } = request;
+  const machine = new Startup({
+    dataPathOptions,
+    hasPreviousQemu: former !== undefined,
+    agreedPath,
+    isFirst,
+  });
   let launched: LaunchedQemu | null = null;
   const qemu = (): LaunchedQemu => {
     assert(launched !== null, 'the destination QEMU was launched');

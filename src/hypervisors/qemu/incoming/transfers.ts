@@ -11,9 +11,9 @@ import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
+  acceptsDedicatedConnection,
   type DataPathOptions,
   type DestinationPath,
-  takesConnection,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import { type QemuEndpoint, writeEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
@@ -21,12 +21,12 @@ import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
 
-export interface TransferParts extends Omit<FeederOptions, 'qemuPath'> {
+export interface TransferDependencies extends Omit<FeederOptions, 'qemuPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */
   readonly qemuPath: string | null;
   readonly slot: DestinationSlot;
   readonly path: DestinationPath;
-  readonly wishes: DataPathOptions;
+  readonly dataPathOptions: DataPathOptions;
 }
 
 export class IncomingTransfers {
@@ -41,17 +41,17 @@ export class IncomingTransfers {
   readonly #memory: ArrivingMemory | null;
   readonly #keptDisks: KeptDisksOffer;
   readonly #connection: ExpectedConnection | null;
-  #isKept = false;
+  #hasSavedDigests = false;
   /**
    * The page digests saved by `keepDigests` for verification after the VM resumes. Freed once the
    * last page's digest has been read.
    */
-  #kept: DigestTable | null = null;
+  #savedDigests: DigestTable | null = null;
   #ram: RamDigests | null = null;
 
   /** Opens the transfers. If it throws, it first closes those that it had opened. */
-  constructor(parts: TransferParts) {
-    const { slot, path, incoming, qemuPath } = parts;
+  constructor(dependencies: TransferDependencies) {
+    const { slot, path, incoming, qemuPath } = dependencies;
     this.#slot = slot;
     this.#options = incoming;
     this.#memory = path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
@@ -60,16 +60,21 @@ export class IncomingTransfers {
       keptDisks = slot.offerKeptDisks(incoming);
       this.feeder =
         this.#memory !== null || qemuPath === null
-          ? new DevicePipe(parts, qemuPath)
-          : slot.openFeeder({ ...parts, qemuPath });
+          ? new DevicePipe(dependencies, qemuPath)
+          : slot.openFeeder({ ...dependencies, qemuPath });
     } catch (error) {
       keptDisks?.close();
       this.#memory?.close();
       throw error;
     }
     this.#keptDisks = keptDisks;
-    this.#connection = takesConnection(path, parts.wishes) ? this.#expectConnection() : null;
-    this.endpoint = writeEndpoint({ memory: this.#offer(parts), keptDisks: keptDisks.secrets });
+    this.#connection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
+      ? this.#expectConnection()
+      : null;
+    this.endpoint = writeEndpoint({
+      memory: this.#offer(dependencies),
+      keptDisks: keptDisks.secrets,
+    });
   }
 
   #expectConnection(): ExpectedConnection | null {
@@ -78,7 +83,7 @@ export class IncomingTransfers {
     return take ? dedicated.expect(take) : null;
   }
 
-  #offer({ path: { reason }, qemuPath }: TransferParts): QemuEndpoint['memory'] {
+  #offer({ path: { reason }, qemuPath }: TransferDependencies): QemuEndpoint['memory'] {
     if (this.#memory !== null) {
       const isEmpty = this.#memory.wasZeroed;
       const holdsPages = this.#slot.hasFormerRam && !isEmpty;
@@ -102,10 +107,11 @@ export class IncomingTransfers {
 
   /** May complete inside the call. */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    if (this.#isKept) return done(attempt(() => this.#keptDigests(firstPage, pageCount)));
+    if (this.#hasSavedDigests)
+      return done(attempt(() => this.#readSavedDigests(firstPage, pageCount)));
     if (this.#memory !== null) return this.#memory.digests(firstPage, pageCount, done);
-    const fed = this.feeder.fedDigests();
-    if (fed !== null) return done(attempt(() => fed(firstPage, pageCount)));
+    const fedTable = this.feeder.fedDigests();
+    if (fedTable !== null) return done(attempt(() => fedTable(firstPage, pageCount)));
     // No digests were taken as the pages arrived, because the migration stream could not be parsed.
     // Compute them from QEMU's memory instead.
     this.#ram ??= this.#slot.openDigests(this.#options.digestKey);
@@ -116,15 +122,15 @@ export class IncomingTransfers {
    * Saves the digests of the received pages before the running VM changes its memory. From now on
    * `digests` returns the saved values, even after `close`.
    */
-  keepDigests(): void {
-    this.#isKept = true;
+  saveDigests(): void {
+    this.#hasSavedDigests = true;
     if (this.#options.verify !== 'after') return;
-    this.#kept = this.#memory?.landedDigests() ?? this.feeder.fedDigests();
+    this.#savedDigests = this.#memory?.receivedDigests() ?? this.feeder.fedDigests();
   }
 
-  #keptDigests(firstPage: number, pageCount: number): Digests {
-    const kept = this.#kept;
-    if (kept === null) {
+  #readSavedDigests(firstPage: number, pageCount: number): Digests {
+    const keptTransfer = this.#savedDigests;
+    if (keptTransfer === null) {
       const what =
         "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
@@ -132,8 +138,8 @@ export class IncomingTransfers {
       });
     }
     const { memoryBytes, pageBytes } = this.#options.description;
-    if (firstPage + pageCount >= memoryBytes / pageBytes) this.#kept = null;
-    return kept(firstPage, pageCount);
+    if (firstPage + pageCount >= memoryBytes / pageBytes) this.#savedDigests = null;
+    return keptTransfer(firstPage, pageCount);
   }
 
   close(): void {

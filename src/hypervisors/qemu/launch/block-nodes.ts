@@ -14,17 +14,17 @@ export function withNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
 ): readonly CommandOption[] {
-  const typed = typedNodes(options);
-  const kept = new Set<string>();
-  const made: CommandOption[] = [];
+  const configured = configuredNodes(options);
+  const keptNodes = new Set<string>();
+  const addedOptions: CommandOption[] = [];
   for (const [node, medium] of media) {
-    const chain = reachable(node, typed);
-    const texts = [...chain].flatMap((each) => typed.get(each)?.texts() ?? []);
-    const isTyped = typed.has(node) && namesMedium(texts, medium);
-    if (isTyped) for (const each of chain) kept.add(each);
-    else made.push({ name: 'blockdev', value: blockdev(node, medium) });
+    const chain = reachableNodes(node, configured);
+    const texts = [...chain].flatMap((each) => configured.get(each)?.texts() ?? []);
+    const isConfigured = configured.has(node) && namesMedium(texts, medium);
+    if (isConfigured) for (const each of chain) keptNodes.add(each);
+    else addedOptions.push({ name: 'blockdev', value: blockdev(node, medium) });
   }
-  return [...made, ...withOnly(options, kept)];
+  return [...addedOptions, ...keepOnlyNodes(options, keptNodes)];
 }
 
 /** Whether options with these values still open the medium. A block job may have shortened its chain. */
@@ -37,12 +37,12 @@ export function namesMedium(texts: readonly string[], medium: MediumDefinition):
 
 /** Drops the nodes that no other option reaches, such as the backing files of a flattened disk. */
 export function withoutUnusedNodes(options: readonly CommandOption[]): readonly CommandOption[] {
-  const typed = typedNodes(options);
+  const configured = configuredNodes(options);
   const used = options
     .filter(({ name }) => name !== 'blockdev')
     .flatMap(({ value }) => Settings.read(value ?? '', 'driver').texts())
-    .flatMap((text) => [...reachable(text, typed)]);
-  return withOnly(options, new Set(used));
+    .flatMap((text) => [...reachableNodes(text, configured)]);
+  return keepOnlyNodes(options, new Set(used));
 }
 
 /** Parses the value of a `-blockdev` option. Null for any other option. */
@@ -50,12 +50,12 @@ export function nodeSettings({ name, value }: CommandOption): Settings | null {
   return name === 'blockdev' ? Settings.read(value ?? '', 'driver') : null;
 }
 
-export function typedNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
+export function configuredNodes(options: readonly CommandOption[]): ReadonlyMap<string, Settings> {
   const nodes = options.flatMap((option) => nodeSettings(option) ?? []);
   return new Map(nodes.map((node) => [node.get('node-name') ?? '', node]));
 }
 
-function withOnly(
+function keepOnlyNodes(
   options: readonly CommandOption[],
   nodes: ReadonlySet<string>,
 ): readonly CommandOption[] {
@@ -66,20 +66,24 @@ function withOnly(
 }
 
 /** The node and every node that its settings name, transitively. */
-export function reachable(node: string, typed: ReadonlyMap<string, Settings>): ReadonlySet<string> {
-  const found = new Set<string>([node]);
-  for (const each of found) {
-    for (const text of typed.get(each)?.texts() ?? []) if (typed.has(text)) found.add(text);
+export function reachableNodes(
+  node: string,
+  configured: ReadonlyMap<string, Settings>,
+): ReadonlySet<string> {
+  const nodeNames = new Set<string>([node]);
+  for (const each of nodeNames) {
+    for (const text of configured.get(each)?.texts() ?? [])
+      if (configured.has(text)) nodeNames.add(text);
   }
-  return found;
+  return nodeNames;
 }
 
 function blockdev(node: string, medium: MediumDefinition): string {
   const { file, format, isReadOnly, isDirect } = medium;
-  const own = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
+  const nodeOptions = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) {
     // QEMU writes such names with dotted keys and numbers as text, which only `key=value` accepts.
-    const pairs = Settings.read(file.slice(5), 'driver').with(own).flat();
+    const pairs = Settings.read(file.slice(5), 'driver').with(nodeOptions).flat();
     // The name leaves out the kind of encryption. LUKS is the only one that a VM can use.
     const secrets = pairs
       .entries()
@@ -95,6 +99,8 @@ function blockdev(node: string, medium: MediumDefinition): string {
   const driver = isDevice(file) ? 'host_device' : 'file';
   const below = { driver, filename: file, cache: { direct: isDirect } };
   return JSON.stringify(
-    format === driver ? { ...below, ...own } : { driver: format, ...own, file: below },
+    format === driver
+      ? { ...below, ...nodeOptions }
+      : { driver: format, ...nodeOptions, file: below },
   );
 }

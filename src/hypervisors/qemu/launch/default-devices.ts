@@ -5,25 +5,25 @@
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
-import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
+import { DriveNames, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 
 /** A `-device` or a `-global` for one of these takes the default CD-ROM drive away. */
-const INSTEAD_OF_CDROM = /^(?:ide|scsi)-(?:cd|hd)$/;
+const CDROM_REPLACING_DRIVERS = /^(?:ide|scsi)-(?:cd|hd)$/;
 /** Sets a property to its default, and so does nothing else. */
 const NO_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
 
 /** Adds what gives `options` the default devices of `typed`, with which the VM was started. */
 export function withDefaultDevices(
   options: readonly CommandOption[],
-  typed: readonly CommandOption[],
+  configuredDrives: readonly CommandOption[],
   vm: VmDefinition,
 ): readonly CommandOption[] {
-  if (typed.some(({ name }) => name === 'nodefaults')) return options;
+  if (configuredDrives.some(({ name }) => name === 'nodefaults')) return options;
   const added: CommandOption[] = [];
-  const [hadDisk, hasDisk] = [typed.some(replacesCdrom), options.some(replacesCdrom)];
+  const [hadDisk, hasDisk] = [configuredDrives.some(replacesCdrom), options.some(replacesCdrom)];
   if (hadDisk && !hasDisk) added.push(NO_CDROM);
   if (!hadDisk && hasDisk) added.push(...defaultCdrom(options, vm));
-  const [hadNetwork, hasNetwork] = [typed.some(isNetwork), options.some(isNetwork)];
+  const [hadNetwork, hasNetwork] = [configuredDrives.some(isNetwork), options.some(isNetwork)];
   if (hadNetwork && !hasNetwork) added.push({ name: 'nic', value: 'none' });
   if (!hadNetwork && hasNetwork) added.push(...DEFAULT_NETWORK);
   return [...options, ...added];
@@ -32,7 +32,7 @@ export function withDefaultDevices(
 function replacesCdrom({ name, value }: CommandOption): boolean {
   if (name !== 'device' && name !== 'global') return false;
   const driver = Settings.read(value ?? '', 'driver').get('driver') ?? value?.split('.')[0];
-  return INSTEAD_OF_CDROM.test(driver ?? '');
+  return CDROM_REPLACING_DRIVERS.test(driver ?? '');
 }
 
 function isNetwork({ name }: CommandOption): boolean {
@@ -42,8 +42,13 @@ function isNetwork({ name }: CommandOption): boolean {
 /** Nothing if the drive has an option already, as it does once a disc is inserted. */
 function defaultCdrom(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
   const names = new DriveNames(vm.machine);
-  const typed = options.flatMap((option) => driveSettings(option) ?? []).map((d) => names.next(d));
+  const configuredDrives = options
+    .flatMap((option) => driveSettings(option) ?? [])
+    .map((d) => names.next(d));
   return vm.drives
-    .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !typed.includes(name))
-    .map(({ name }) => ({ name: 'drive', value: String(Settings.of(placeOf(name), false)) }));
+    .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !configuredDrives.includes(name))
+    .map(({ name }) => ({
+      name: 'drive',
+      value: String(Settings.of(interfaceSettingsOf(name), false)),
+    }));
 }

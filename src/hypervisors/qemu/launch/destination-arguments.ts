@@ -3,7 +3,7 @@
  * time. A change that no argument can express is refused, and named, before anything is copied.
  */
 
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import {
   type CommandOption,
   readCommandLine,
@@ -11,65 +11,73 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
 import { isMentioned, runningVm } from '../runtime/running-vm.ts';
 import { withNodes } from './block-nodes.ts';
 import { withDefaultDevices } from './default-devices.ts';
+import { withDeviceAddresses, withUsbPorts } from './device-addresses.ts';
 import { devicePaths } from './device-paths.ts';
-import { withPlaces, withUsbPorts } from './device-places.ts';
 import { withDrives } from './drives.ts';
 import { withGenerationId } from './generation-id.ts';
 import { type Network, networkOption } from './networks.ts';
-import { droppingCache } from './page-cache.ts';
+import { withoutDropCacheSetting } from './page-cache.ts';
 import {
   deviceOption,
-  inOrder,
   isPlugged,
   moduleOptions,
   type PluggedDevice,
   readPlugged,
   refuseModule,
+  sortParentsFirst,
 } from './plugged-devices.ts';
 
-export interface ArgumentParts {
-  readonly qmp: QmpAsker;
+export interface DestinationArgumentInputs {
+  readonly qmp: QmpClient;
   readonly vm: VmDefinition;
   /** The arguments that started the VM. */
   readonly args: readonly string[];
   /** The directory against which relative paths resolve. */
-  readonly folder: string;
+  readonly workingDirectory: string;
   readonly networks: readonly Network[];
   readonly pid: number;
-  readonly remarks: RemarkList;
+  readonly warnings: WarningCollector;
 }
 
-export async function destinationArguments(parts: ArgumentParts): Promise<string[]> {
-  const { qmp, vm, args, folder } = parts;
+export async function destinationArguments(inputs: DestinationArgumentInputs): Promise<string[]> {
+  const { qmp, vm, args, workingDirectory } = inputs;
   const plugged: DeviceDefinition[] = [];
   for (const device of vm.devices) if (await isPlugged(qmp, device)) plugged.push(device);
-  const typed = readCommandLine(args).map(droppingCache);
-  const left = withoutUnplugged(typed, vm, plugged);
-  const began = left.length < typed.length ? await withPlaces(qmp, left, vm) : left;
+  const configured = readCommandLine(args).map(withoutDropCacheSetting);
+  const left = withoutUnplugged(configured, vm, plugged);
+  const initialOptions =
+    left.length < configured.length ? await withDeviceAddresses(qmp, left, vm) : left;
   const added: PluggedDevice[] = [];
   for (const device of plugged) added.push(await readPlugged(qmp, device));
   added.forEach(refuseModule);
-  const networks = withNetworks(began, added, parts);
-  const objects = await moduleOptions(qmp, added, idsOf(began, 'object', 'qom-type'));
-  const before = [...networks, ...objects, ...inOrder(added).map(deviceOption)];
+  const networks = withNetworks(initialOptions, added, inputs);
+  const objects = await moduleOptions(qmp, added, idsOf(initialOptions, 'object', 'qom-type'));
+  const before = [...networks, ...objects, ...sortParentsFirst(added).map(deviceOption)];
   const placed = await withUsbPorts(qmp, before, vm);
   const devices = withNodesOfDevices(await withGenerationId(qmp, placed, vm), vm);
-  const all = withDefaultDevices(withDrives(devices, vm, folder), typed, vm);
-  warnOfIdleNetworks(all, parts);
-  const current = await withRunTimeOptions(all, typed, runningVm(qmp, parts.pid, parts.remarks));
+  const all = withDefaultDevices(withDrives(devices, vm, workingDirectory), configured, vm);
+  warnOfIdleNetworks(all, inputs);
+  const current = await withRunTimeOptions(
+    all,
+    configured,
+    runningVm(qmp, inputs.pid, inputs.warnings),
+  );
   return writeCommandLine(withVersion(current, vm.machine));
 }
 
 /** A backend that was added at run time is recreated only for its NIC. */
-function warnOfIdleNetworks(options: readonly CommandOption[], parts: ArgumentParts): void {
-  for (const { id, type } of parts.networks) {
+function warnOfIdleNetworks(
+  options: readonly CommandOption[],
+  inputs: DestinationArgumentInputs,
+): void {
+  for (const { id, type } of inputs.networks) {
     if (/^(?:#|__org)/.test(id) || isMentioned(id, options)) continue;
-    parts.remarks.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
+    inputs.warnings.warn(`network ${id} (${type}) was added while the VM ran, and is left behind`);
   }
 }
 
@@ -90,10 +98,10 @@ function withoutUnplugged(
 ): readonly CommandOption[] {
   const paths = devicePaths(options, vm);
   const first = vm.devices.filter((device) => !plugged.includes(device));
-  const there = new Set(first.map(({ path }) => path));
+  const initialPaths = new Set(first.map(({ path }) => path));
   return options.filter((option) => {
     const path = paths.get(option);
-    return path === undefined || there.has(path);
+    return path === undefined || initialPaths.has(path);
   });
 }
 
@@ -101,18 +109,18 @@ function withoutUnplugged(
 function withNetworks(
   options: readonly CommandOption[],
   added: readonly PluggedDevice[],
-  { networks, pid }: ArgumentParts,
+  { networks, pid }: DestinationArgumentInputs,
 ): readonly CommandOption[] {
-  const typed = idsOf(options, 'netdev', 'type');
-  const kept = options.filter(({ name, value }) => {
+  const configured = idsOf(options, 'netdev', 'type');
+  const remainingOptions = options.filter(({ name, value }) => {
     const id = name === 'netdev' ? Settings.read(value ?? '', 'type').get('id') : null;
     return id === null || networks.some((network) => network.id === id);
   });
   const wanted = added.flatMap(({ settings }) => {
     const id = settings['netdev'];
-    return typeof id === 'string' && !typed.has(id) ? [id] : [];
+    return typeof id === 'string' && !configured.has(id) ? [id] : [];
   });
-  return [...kept, ...wanted.map((id) => networkOption(id, networks, pid))];
+  return [...remainingOptions, ...wanted.map((id) => networkOption(id, networks, pid))];
 }
 
 /** Points each device at its current block node, which a snapshot may have changed. */
@@ -124,9 +132,9 @@ function withNodesOfDevices(
   const drives = vm.drives.filter(({ name }) => name.startsWith('/'));
   const nodes = new Map<string, MediumDefinition>();
   for (const { medium } of drives) {
-    if (medium !== null && !isMadeUp(medium)) nodes.set(medium.nodeName, medium);
+    if (medium !== null && !hasGeneratedNodeName(medium)) nodes.set(medium.nodeName, medium);
   }
-  const pointed = options.map((option) => {
+  const repointedOptions = options.map((option) => {
     const path = paths.get(option);
     const drive = drives.find(({ name }) => name === path || name.startsWith(`${path}/`));
     if (drive === undefined) return option;
@@ -135,7 +143,7 @@ function withNodesOfDevices(
     if (settings.get('drive') === node) return option;
     return { name: 'device', value: String(settings.with({ drive: node })) };
   });
-  return withNodes(pointed, nodes);
+  return withNodes(repointedOptions, nodes);
 }
 
 /**
@@ -143,14 +151,14 @@ function withNodesOfDevices(
  * line.
  */
 function nameNode(medium: MediumDefinition, nodes: Map<string, MediumDefinition>): string {
-  if (!isMadeUp(medium)) return medium.nodeName;
+  if (!hasGeneratedNodeName(medium)) return medium.nodeName;
   let count = 0;
   while (nodes.has(`dwcp-${count}`)) count += 1;
   nodes.set(`dwcp-${count}`, medium);
   return `dwcp-${count}`;
 }
 
-function isMadeUp({ nodeName }: MediumDefinition): boolean {
+function hasGeneratedNodeName({ nodeName }: MediumDefinition): boolean {
   return nodeName.startsWith('#');
 }
 

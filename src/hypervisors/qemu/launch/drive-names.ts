@@ -63,7 +63,7 @@ function nameOf(kind: string, bus: number, unit: number, isDisc: boolean): strin
 }
 
 /** The inverse of `nameOf`. A custom name yields `if=none`, because a device attaches such a drive. */
-export function placeOf(name: string): Readonly<Record<string, string>> {
+export function interfaceSettingsOf(name: string): Readonly<Record<string, string>> {
   const [, kind, bus, media, unit] = /^(ide|scsi)(\d+)-(cd|hd)(\d+)$/.exec(name) ?? [];
   if (kind !== undefined && bus !== undefined && unit !== undefined) {
     return { if: kind, bus, unit, media: media === 'cd' ? 'cdrom' : 'disk' };

@@ -2,22 +2,22 @@
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
-import { placed } from '../../vmm/inventory.ts';
+import { resolveImagePath } from '../../vmm/inventory.ts';
 import { namesMedium } from './block-nodes.ts';
-import { DriveNames, driveSettings, placeOf } from './drive-names.ts';
+import { DriveNames, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 
 /** The keys that describe the medium. All other keys describe the drive and survive a change of medium. */
-export const OF_MEDIUM: RegExp =
+export const MEDIUM_KEY_PATTERN: RegExp =
   /^(?:file|filename|format|driver|readonly|read-only|snapshot|size|offset|key-secret|throttle-group)$|^(?:file|backing|encrypt)\./;
 
 export function withDrives(
   options: readonly CommandOption[],
   vm: VmDefinition,
-  folder: string,
+  workingDirectory: string,
 ): readonly CommandOption[] {
   const names = new DriveNames(vm.machine);
   const drives = new Map(vm.drives.map((drive) => [drive.name, drive]));
-  const typed = options.flatMap((option) => {
+  const configuredDrives = options.flatMap((option) => {
     const settings = driveSettings(option);
     if (settings === null) return [option];
     const name = names.next(settings);
@@ -25,10 +25,10 @@ export function withDrives(
     drives.delete(name);
     // The drive was unplugged with its device.
     if (drive === undefined) return [];
-    if (holds(settings, drive.medium, folder)) return [option];
+    if (holdsMedium(settings, drive.medium, workingDirectory)) return [option];
     return [
       driveOption(
-        settings.without((key) => OF_MEDIUM.test(key)),
+        settings.without((key) => MEDIUM_KEY_PATTERN.test(key)),
         drive.medium,
       ),
     ];
@@ -38,10 +38,14 @@ export function withDrives(
   const added = [...drives.values()].filter(({ name, medium }) => {
     return !name.startsWith('/') && medium !== null;
   });
-  return [...typed, ...added.map(addedDrive)];
+  return [...configuredDrives, ...added.map(addedDrive)];
 }
 
-function holds(settings: Settings, medium: MediumDefinition | null, folder: string): boolean {
+function holdsMedium(
+  settings: Settings,
+  medium: MediumDefinition | null,
+  workingDirectory: string,
+): boolean {
   const file = settings.get('file');
   if (medium === null) return file === null || file === '';
   // Also require an absolute path, because a relative one would name a different file on another
@@ -49,13 +53,13 @@ function holds(settings: Settings, medium: MediumDefinition | null, folder: stri
   const isOwn = file === null || [medium.file, imageFile(medium.file)].includes(file);
   return (
     isOwn &&
-    (file === null || placed(file, folder) === file) &&
+    (file === null || resolveImagePath(file, workingDirectory) === file) &&
     namesMedium(settings.texts(), medium)
   );
 }
 
 function addedDrive({ name, medium }: DriveDefinition): CommandOption {
-  return driveOption(Settings.of(placeOf(name), false), medium);
+  return driveOption(Settings.of(interfaceSettingsOf(name), false), medium);
 }
 
 function driveOption(settings: Settings, medium: MediumDefinition | null): CommandOption {

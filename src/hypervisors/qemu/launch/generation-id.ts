@@ -4,13 +4,13 @@
  */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 const DRIVER = 'vmgenid';
 
 /** Adds the VM's current generation id to its `vmgenid` option. */
 export async function withGenerationId(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {

@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
 
 export interface Network {
@@ -19,7 +19,7 @@ export interface Network {
 }
 
 /** Parses the human monitor's text, because QMP has no query for network backends. */
-export async function readNetworks(qmp: QmpAsker): Promise<readonly Network[]> {
+export async function readNetworks(qmp: QmpClient): Promise<readonly Network[]> {
   const command = { 'command-line': 'info network' };
   const text = await qmp.ask<string>('human-monitor-command', command);
   // Each queue of a backend has a line of its own.
@@ -33,13 +33,15 @@ export async function readNetworks(qmp: QmpAsker): Promise<readonly Network[]> {
     return [{ id, type, settings: Settings.read(settings, 'info'), queues: queues.length }];
   });
   // Names that QEMU generates contain an increasing number, which gives their order.
-  const madeUp = found.filter(({ id }) => id.startsWith('#')).sort((a, b) => turnOf(a) - turnOf(b));
+  const autoNamedNetworks = found
+    .filter(({ id }) => id.startsWith('#'))
+    .sort((a, b) => creationIndexOf(a) - creationIndexOf(b));
   return found.map((each) => {
-    return each.id.startsWith('#') ? { ...each, id: `#${madeUp.indexOf(each)}` } : each;
+    return each.id.startsWith('#') ? { ...each, id: `#${autoNamedNetworks.indexOf(each)}` } : each;
   });
 }
 
-function turnOf({ id }: Network): number {
+function creationIndexOf({ id }: Network): number {
   return Number(id.replace(/\D/g, ''));
 }
 
@@ -48,8 +50,9 @@ export function tapsInOrder(
   networks: readonly Network[],
   args: readonly string[],
 ): readonly Network[] {
-  const typed = tapOptions(readCommandLine(args)).map(({ id }) => id);
-  const turn = ({ id }: Network): number => (typed.includes(id) ? typed.indexOf(id) : typed.length);
+  const configuredIds = tapOptions(readCommandLine(args)).map(({ id }) => id);
+  const turn = ({ id }: Network): number =>
+    configuredIds.includes(id) ? configuredIds.indexOf(id) : configuredIds.length;
   return networks.filter(({ type }) => type === 'tap').sort((a, b) => turn(a) - turn(b));
 }
 

@@ -10,7 +10,7 @@ import { driveSettings } from './drive-names.ts';
 /** The QEMU block node option that drops the host's page cache after a migration. On by default. */
 export const DROP_CACHE = 'drop-cache';
 
-export function droppingCache(option: CommandOption): CommandOption {
+export function withoutDropCacheSetting(option: CommandOption): CommandOption {
   const settings = driveSettings(option) ?? nodeSettings(option);
   if (settings === null || !option.value?.includes(DROP_CACHE)) return option;
   // The file may be any number of nodes down, as below a filter or as a backing file.

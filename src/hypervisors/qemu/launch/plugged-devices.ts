@@ -4,7 +4,7 @@ import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { backendOption } from './plugged-memory.ts';
 
 interface DeviceProperty {
@@ -22,7 +22,7 @@ export interface PluggedDevice {
 }
 
 /** Properties that QEMU derives from the disk, the memory or the guest, and that must not be set. */
-const DERIVED: ReadonlySet<string> = new Set([
+const DERIVED_PROPERTIES: ReadonlySet<string> = new Set([
   ...['cyls', 'heads', 'secs', 'size'],
   ...['attached', 'guest-stats'],
 ]);
@@ -32,11 +32,14 @@ const TOPOLOGY = /^(?:socket|die|module|core|thread|node)-id$/;
 const MODULES: ReadonlySet<string> = new Set(['pc-dimm', 'virtio-mem-pci']);
 const OBJECTS = '/objects/';
 
-export async function isPlugged(qmp: QmpAsker, { path }: DeviceDefinition): Promise<boolean> {
+export async function isPlugged(qmp: QmpClient, { path }: DeviceDefinition): Promise<boolean> {
   return qmp.ask<boolean>('qom-get', { path, property: 'hotplugged' });
 }
 
-export async function readPlugged(qmp: QmpAsker, device: DeviceDefinition): Promise<PluggedDevice> {
+export async function readPlugged(
+  qmp: QmpClient,
+  device: DeviceDefinition,
+): Promise<PluggedDevice> {
   const { path, type } = device;
   const get = (property: string): Promise<unknown> => qmp.ask('qom-get', { path, property });
   const all = await qmp.ask<readonly DeviceProperty[]>('device-list-properties', {
@@ -60,7 +63,8 @@ export async function readPlugged(qmp: QmpAsker, device: DeviceDefinition): Prom
 /** A property's value in `-device` syntax. Undefined when the property should be omitted. */
 function settingOf(property: DeviceProperty, value: unknown): unknown {
   const { name, type } = property;
-  if (value === null || value === property['default-value'] || DERIVED.has(name)) return undefined;
+  if (value === null || value === property['default-value'] || DERIVED_PROPERTIES.has(name))
+    return undefined;
   if (type.startsWith('child<') || type === 'busnr') return undefined;
   // An empty `romfile` is kept, because omitting the property would load the default ROM.
   if (value === '' && name !== 'romfile') return undefined;
@@ -86,7 +90,7 @@ export function deviceOption({ device, bus, settings }: PluggedDevice): CommandO
 }
 
 /** Sorts parents first, because a hot-plugged device may provide the bus of another device. */
-export function inOrder(plugged: readonly PluggedDevice[]): readonly PluggedDevice[] {
+export function sortParentsFirst(plugged: readonly PluggedDevice[]): readonly PluggedDevice[] {
   const depth = ({ bus }: PluggedDevice): number => {
     const under = plugged.find(({ device }) => bus?.startsWith(`${device.path}/`) === true);
     return under === undefined ? 0 : depth(under) + 1;
@@ -100,7 +104,7 @@ function isProcessor({ type }: DeviceDefinition): boolean {
 
 /** The backends of hot-plugged memory modules. `typed` has the ids already on the command line. */
 export async function moduleOptions(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   plugged: readonly PluggedDevice[],
   typed: ReadonlySet<string>,
 ): Promise<readonly CommandOption[]> {

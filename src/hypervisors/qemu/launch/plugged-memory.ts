@@ -2,7 +2,7 @@
 
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 /**
  * The memory backend properties that are copied to the destination. `host-nodes` and `policy` are
@@ -16,16 +16,16 @@ const SETTINGS = [
 ];
 
 export async function backendOption(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   id: string,
   type: string,
 ): Promise<CommandOption> {
   const path = `/objects/${id}`;
   // Each backend type has only some of these properties.
-  const asked = SETTINGS.map((property) =>
+  const propertyQueries = SETTINGS.map((property) =>
     qmp.ask('qom-get', { path, property }).catch(nullIfRefused),
   );
-  const values = await Promise.all(asked);
+  const values = await Promise.all(propertyQueries);
   const known = SETTINGS.map((name, index) => [name, optionValueOf(values[index])] as const);
   const settings = Object.fromEntries(known.filter(([, value]) => value !== null));
   // QEMU accepts `hugetlbsize` only with `hugetlb=on`.

@@ -5,30 +5,30 @@ import {
   Settings,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import { nodeSettings, reachable, typedNodes } from './block-nodes.ts';
+import { configuredNodes, nodeSettings, reachableNodes } from './block-nodes.ts';
 import { driveSettings } from './drive-names.ts';
-import { OF_MEDIUM } from './drives.ts';
+import { MEDIUM_KEY_PATTERN } from './drives.ts';
 
 interface Image {
   readonly file: string;
   readonly format: string;
 }
 
-const NAMES_BACKING = /(?:^|\.)backing(?:\.|$)/;
+const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
 
 /** The files that the options name as backing files, directly or through a node. */
-export function backingFilesIn(options: readonly CommandOption[]): readonly string[] {
-  const nodes = typedNodes(options);
+export function findBackingFiles(options: readonly CommandOption[]): readonly string[] {
+  const nodes = configuredNodes(options);
   return options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     .flatMap((settings) => [settings, ...settings.texts().flatMap(jsonName)])
     .flatMap((settings) =>
       settings
         .flat()
-        .without((key) => !NAMES_BACKING.test(key))
+        .without((key) => !BACKING_KEY_PATTERN.test(key))
         .texts(),
     )
-    .flatMap((text) => [...reachable(text, nodes)])
+    .flatMap((text) => [...reachableNodes(text, nodes)])
     .flatMap((text) => nodes.get(text)?.texts() ?? text);
 }
 
@@ -37,17 +37,25 @@ function jsonName(text: string): readonly Settings[] {
 }
 
 export function withImage(args: readonly string[], oldFile: string, image: Image): string[] {
-  const options = readCommandLine(args).map((option) => inDrive(option, oldFile, image));
-  return writeCommandLine(inNodes(options, oldFile, image));
+  const options = readCommandLine(args).map((option) =>
+    replaceImageInDrive(option, oldFile, image),
+  );
+  return writeCommandLine(replaceImageInNodes(options, oldFile, image));
 }
 
-function inDrive(option: CommandOption, oldFile: string, { file, format }: Image): CommandOption {
+function replaceImageInDrive(
+  option: CommandOption,
+  oldFile: string,
+  { file, format }: Image,
+): CommandOption {
   const drive = driveSettings(option);
   if (drive === null || !drive.texts().includes(oldFile)) return option;
   // Keep `snapshot=on`. With it, the operator asked that the VM never write to its image, and that
   // also applies to the new image.
-  const kept = drive.without((key) => key !== 'snapshot' && OF_MEDIUM.test(key));
-  return { name: 'drive', value: String(kept.with({ file, format })) };
+  const driveOnlySettings = drive.without(
+    (key) => key !== 'snapshot' && MEDIUM_KEY_PATTERN.test(key),
+  );
+  return { name: 'drive', value: String(driveOnlySettings.with({ file, format })) };
 }
 
 /**
@@ -55,14 +63,14 @@ function inDrive(option: CommandOption, oldFile: string, { file, format }: Image
  * keeps the name of the chain's top node, because a device refers to it. QEMU finds any backing
  * files from the image's header.
  */
-function inNodes(
+function replaceImageInNodes(
   options: readonly CommandOption[],
   oldFile: string,
   { file, format }: Image,
 ): readonly CommandOption[] {
-  const nodes = typedNodes(options);
+  const nodes = configuredNodes(options);
   const chains = [...nodes.keys()]
-    .map((name) => [...reachable(name, nodes)])
+    .map((name) => [...reachableNodes(name, nodes)])
     .filter((chain) => chain.some((name) => nodes.get(name)?.texts().includes(oldFile)));
   const longest = chains.sort((a, b) => b.length - a.length)[0] ?? [];
   const [top] = longest;
@@ -77,7 +85,7 @@ function inNodes(
       : { driver: format, 'node-name': top, cache, file: protocol };
   // Keep the nodes of the old chain that another disk still uses, such as a common backing image.
   const others = [...nodes.keys()].filter((name) => !longest.includes(name));
-  const needed = new Set(others.flatMap((name) => [...reachable(name, nodes)]));
+  const needed = new Set(others.flatMap((name) => [...reachableNodes(name, nodes)]));
   return options.flatMap((option) => {
     const name = nodeSettings(option)?.get('node-name') ?? '';
     if (name === top) return { name: 'blockdev', value: JSON.stringify(node) };

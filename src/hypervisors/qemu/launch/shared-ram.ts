@@ -12,8 +12,8 @@ import {
 import { isBackend, memdevs, partOf, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 
 /** The settings that only a backend in a named file has. */
-const OF_FILES = /^(?:mem-path|align|offset|discard-data|pmem|readonly|rom)$/;
-const BY_ID = 'x-use-canonical-path-for-ramblock-id';
+const FILE_BACKEND_KEYS = /^(?:mem-path|align|offset|discard-data|pmem|readonly|rom)$/;
+const CANONICAL_PATH_PROPERTY = 'x-use-canonical-path-for-ramblock-id';
 
 /**
  * RAM on huge pages stays on huge pages. `pid` is the running QEMU's. Throws `ERR_DWCP_UNSUPPORTED`
@@ -23,17 +23,28 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
   const options = readCommandLine(args);
   const { machine, modules } = memdevs(options);
   const ram = new Set([...machine, ...modules]);
-  const shared = options.map((option) => (isBackend(option) ? share(option, ram, pid) : option));
+  const shared = options.map((option) =>
+    isBackend(option) ? withSharedBackend(option, ram, pid) : option,
+  );
   if (machine.length > 0) return writeCommandLine(shared);
   const [main] = ramParts(args, pid);
   const types = options.filter(({ name }) => name === 'machine' || name === 'M');
-  const named = types.flatMap(({ value }) => Settings.read(value ?? '', 'type').get('type') ?? []);
-  const type = named.at(-1) ?? 'pc';
+  const typeNames = types.flatMap(
+    ({ value }) => Settings.read(value ?? '', 'type').get('type') ?? [],
+  );
+  const type = typeNames.at(-1) ?? 'pc';
   // Only these machines are known to call their RAM `pc.ram`.
   if (main === undefined || !/^(?:pc|q35)/.test(type)) {
-    throw unshareable(`its machine type ${type} has no memory backend on its command line`);
+    throw sharedRamUnavailableError(
+      `its machine type ${type} has no memory backend on its command line`,
+    );
   }
-  const backend = { ...memfd(main, false), id: 'pc.ram', size: main.sizeBytes, [BY_ID]: 'off' };
+  const backend = {
+    ...memfd(main, false),
+    id: 'pc.ram',
+    size: main.sizeBytes,
+    [CANONICAL_PATH_PROPERTY]: 'off',
+  };
   return writeCommandLine([
     ...shared.filter(({ name }) => name !== 'mem-path'),
     { name: 'object', value: String(Settings.of(backend, false)) },
@@ -41,21 +52,25 @@ export function withSharedRam(args: readonly string[], pid: number | null): read
   ]);
 }
 
-function share(option: CommandOption, ram: ReadonlySet<string>, pid: number | null): CommandOption {
+function withSharedBackend(
+  option: CommandOption,
+  ram: ReadonlySet<string>,
+  pid: number | null,
+): CommandOption {
   const settings = Settings.read(option.value ?? '', 'qom-type');
   const id = settings.get('id') ?? '';
   const part = partOf(settings, pid);
   if (!ram.has(id) || part === null) {
-    throw unshareable(`its memory backend "${id}" is not plain guest RAM`);
+    throw sharedRamUnavailableError(`its memory backend "${id}" is not plain guest RAM`);
   }
   const type = settings.get('qom-type');
   if (type === 'memory-backend-file' && settings.isOn('share')) return option;
   const isJson = option.value?.startsWith('{') === true;
   // Before machine type 4.0, the name of the RAM block depends on the backend's type.
-  const keepsName = type === 'memory-backend-ram' && !settings.isOn(BY_ID);
-  const name = keepsName ? { [BY_ID]: isJson ? false : 'off' } : {};
+  const keepsName = type === 'memory-backend-ram' && !settings.isOn(CANONICAL_PATH_PROPERTY);
+  const name = keepsName ? { [CANONICAL_PATH_PROPERTY]: isJson ? false : 'off' } : {};
   const value = settings
-    .without((key) => OF_FILES.test(key))
+    .without((key) => FILE_BACKEND_KEYS.test(key))
     .with({ ...memfd(part, isJson), ...name });
   return { ...option, value: String(value) };
 }
@@ -66,7 +81,7 @@ function memfd({ hugePageBytes }: RamPart, isJson: boolean): Readonly<Record<str
   return { 'qom-type': 'memory-backend-memfd', share: on, ...huge };
 }
 
-function unshareable(why: string): DwcpError {
+function sharedRamUnavailableError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `the VM cannot arrive with shared RAM: ${why}`, {
     hint: 'Migrate it without --shared-ram.',
   });

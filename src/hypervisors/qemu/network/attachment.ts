@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
 import type { VlanRange } from '../../vmm/host/iproute.ts';
-import { SELDOM } from '../../vmm/parse-options.ts';
+import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 /** Where a setting is null, the host that creates the tap keeps its own default. */
 export interface Attachment {
@@ -163,7 +163,7 @@ export function tapLinkOf({ id, isUp, bridge }: Attachment): TapLink {
 }
 
 /** The taps that a source describes, or null if it describes none. Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
-export function attachmentsIn(
+export function parseAttachments(
   launch: Readonly<Record<string, unknown>>,
 ): readonly Attachment[] | null {
   const { attachments, taps } = launch;
@@ -172,7 +172,7 @@ export function attachmentsIn(
   const checked = z
     .array(schema)
     .max(TAPS_MAX)
-    .safeParse(attachments ?? taps, SELDOM);
+    .safeParse(attachments ?? taps, JITLESS_PARSE_OPTIONS);
   if (checked.success) return checked.data;
   const where = checked.error.issues[0]?.path.join('.');
   const what = `the destination does not accept the description of the VM's taps, at ${where}`;

@@ -4,25 +4,25 @@ import { isDeepStrictEqual } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
 import { Settings } from '../../vmm/command-line.ts';
 import { linkOf, textOf } from '../../vmm/find-process.ts';
-import { type Attachment, attachmentsIn } from './attachment.ts';
+import { type Attachment, parseAttachments } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 
 type Launch = Readonly<Record<string, unknown>>;
 
 /** Compares everything. It runs programs, so it suits a held migration's cutover, before the VM is paused. */
 export async function checkTaps(vm: string, launch: Launch, pid: number): Promise<void> {
-  const described = namedIn(launch);
+  const described = namedAttachments(launch);
   const backends = described.map(({ id, name, queues }) => {
     return { id, settings: Settings.of({ ifname: name }), queues: queues ?? 1 };
   });
   const now = await readAttachments(backends, pid);
   const changed = described.find((each, index) => !isDeepStrictEqual(each, now[index]));
-  if (changed !== undefined) throw changedTap(vm, changed);
+  if (changed !== undefined) throw tapChangedError(vm, changed);
 }
 
 /** Compares the bridge, MTU and isolation in sysfs, which is quick enough while the VM is paused. */
-export function glanceAtTaps(vm: string, launch: Launch): void {
-  for (const attachment of namedIn(launch)) {
+export function checkTapsInSysfs(vm: string, launch: Launch): void {
+  for (const attachment of namedAttachments(launch)) {
     const { name, address, mtu, bridge } = attachment;
     const directory = `/sys/class/net/${name}`;
     const read = (file: string): string => textOf(`${directory}/${file}`).trim();
@@ -32,17 +32,17 @@ export function glanceAtTaps(vm: string, launch: Launch): void {
       read('mtu') === String(mtu) &&
       basename(linkOf(`${directory}/brport/bridge`)) === (bridge?.name ?? '') &&
       (read('brport/isolated') === '1') === (bridge?.settings['isolated'] === true);
-    if (!isSame) throw changedTap(vm, attachment);
+    if (!isSame) throw tapChangedError(vm, attachment);
   }
 }
 
-function namedIn(launch: Launch): readonly Attachment[] {
+function namedAttachments(launch: Launch): readonly Attachment[] {
   const { attachments } = launch;
   if (!Array.isArray(attachments) || attachments.length === 0) return [];
-  return (attachmentsIn(launch) ?? []).filter(({ name }) => name !== null);
+  return (parseAttachments(launch) ?? []).filter(({ name }) => name !== null);
 }
 
-function changedTap(vm: string, { id, name }: Attachment): DwcpError {
+function tapChangedError(vm: string, { id, name }: Attachment): DwcpError {
   const what = `"${vm}" changed during the migration: the interface ${name} of network ${id} has other settings now`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Migrate it again, and leave its interfaces unchanged meanwhile.',

@@ -11,7 +11,7 @@ import {
   vlansOf,
 } from '../../vmm/host/iproute.ts';
 import type { Attachment, BridgePort, LinkFlag } from './attachment.ts';
-import { refusal } from './plan.ts';
+import { incompatibleNetworkError } from './plan.ts';
 import { portSettingsOf } from './read-attachments.ts';
 
 const FLAG_ARGS: Readonly<Record<LinkFlag, readonly string[]>> = {
@@ -35,7 +35,7 @@ export async function configure(name: string, wanted: Attachment): Promise<void>
     await set(name, ['type', 'macvtap', 'mode', macvtap.mode]);
   }
   if (!wanted.isUp || wasUp) return;
-  if (macvtap !== null) silence(name);
+  if (macvtap !== null) disableHostIpv6(name);
   await set(name, ['up']);
   // A macvtap stays down until `arrivalCommands`. This only proved that it can.
   if (macvtap !== null) await set(name, ['down']);
@@ -81,7 +81,11 @@ async function configurePort(name: string, id: string, port: BridgePort): Promis
     const [lost] = await differing();
     if (lost !== undefined) {
       const problem = `needs the port setting "${portArgs(lost).join(' ')}", which the destination's kernel ignores`;
-      throw refusal(id, problem, 'Upgrade that kernel, or remove the setting at the source.');
+      throw incompatibleNetworkError(
+        id,
+        problem,
+        'Upgrade that kernel, or remove the setting at the source.',
+      );
     }
   }
   if (port.vlans === null) return;
@@ -119,7 +123,7 @@ export function vlanChanges(
 }
 
 /** A macvtap has the VM's address, so the host's own IPv6 on it would mislead switches and the guest. */
-function silence(name: string): void {
+function disableHostIpv6(name: string): void {
   try {
     writeFileSync(`/proc/sys/net/ipv6/conf/${name}/disable_ipv6`, '1');
   } catch {

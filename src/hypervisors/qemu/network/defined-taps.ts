@@ -38,10 +38,10 @@ export function definedTaps(args: readonly string[]): DefinedTaps {
   const options = readCommandLine(args);
   const attachments = tapOptions(options).map((tap) => attachmentOf(tap, options));
   if (attachments.length === 0) return { args, attachments };
-  const ofQemu = rewriteTaps(options, ({ settings }) =>
+  const qemuOptions = rewriteTaps(options, ({ settings }) =>
     settings.without((key) => OWN_KEYS.includes(key)),
   );
-  return { args: writeCommandLine(plainTaps(ofQemu)), attachments };
+  return { args: writeCommandLine(plainTaps(qemuOptions)), attachments };
 }
 
 function attachmentOf(tap: TapOption, options: readonly CommandOption[]): Attachment {
@@ -59,8 +59,9 @@ function attachmentOf(tap: TapOption, options: readonly CommandOption[]): Attach
   if (parent !== null && address === null)
     throw invalid(tap, 'is a macvtap, so its NIC needs mac=');
   if (parent === null && has(settings, 'mode')) throw invalid(tap, 'has mode= without macvtap=');
-  const stray = bridge === null ? PORT_KEYS.find((key) => has(settings, key)) : undefined;
-  if (stray !== undefined) throw invalid(tap, `has ${stray}= without br=`);
+  const unexpectedPortKey =
+    bridge === null ? PORT_KEYS.find((key) => has(settings, key)) : undefined;
+  if (unexpectedPortKey !== undefined) throw invalid(tap, `has ${unexpectedPortKey}= without br=`);
   const checked = attachmentSchema.safeParse({
     ...bareAttachment(id),
     isUp: isConnected,

@@ -36,15 +36,16 @@ export class Devices {
     const [{ ifindex } = { ifindex: 0 }] = await query<Link>('ip', 'link', 'show', 'dev', name);
     const device = deviceOfMacvtap(name, ifindex);
     if (device === '') throw new Error(`/sys/class/net does not show the macvtap ${name}`);
-    const usual = `/dev/tap${ifindex}`;
-    if (deviceAt(usual) === device) return { name, queues: this.#openTimes(usual, count) };
+    const defaultPath = `/dev/tap${ifindex}`;
+    if (deviceAt(defaultPath) === device)
+      return { name, queues: this.#openTimes(defaultPath, count) };
     // Interface indexes repeat between network namespaces, so that node may be another macvtap's.
-    const own = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;
+    const privateDevicePath = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;
     try {
-      await run({ argv: ['mknod', '-m', '600', own, 'c', ...device.split(':')] });
-      return { name, queues: this.#openTimes(own, count) };
+      await run({ argv: ['mknod', '-m', '600', privateDevicePath, 'c', ...device.split(':')] });
+      return { name, queues: this.#openTimes(privateDevicePath, count) };
     } finally {
-      rmSync(own, { force: true });
+      rmSync(privateDevicePath, { force: true });
     }
   }
 

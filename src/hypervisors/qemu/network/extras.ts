@@ -1,6 +1,13 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
 import { textOf } from '../../vmm/find-process.ts';
-import { detailOf, kindOf, type Link, named, outputOf, query } from '../../vmm/host/iproute.ts';
+import {
+  detailOf,
+  findLinkByName,
+  kindOf,
+  type Link,
+  outputOf,
+  query,
+} from '../../vmm/host/iproute.ts';
 import {
   EXTRAS_MAX,
   type Extra,
@@ -21,10 +28,10 @@ const OTHER_PORT_SETTINGS = ['backup_port', 'backup_nhid', 'mcast_max_groups'];
 
 /** The interface need not exist: firewall rules may name it all the same. */
 export async function readExtras(name: string, links: readonly Link[]): Promise<readonly Extra[]> {
-  const link = named(links, name);
+  const link = findLinkByName(links, name);
   const readers = link === undefined ? [] : [addresses, routes, neighbours, qdiscs, groups];
   const read = await Promise.all([...readers, firewallRules].map((reader) => reader(name)));
-  const all = [...(link === undefined ? [] : ofLink(link, links)), ...read.flat()];
+  const all = [...(link === undefined ? [] : linkExtras(link, links)), ...read.flat()];
   return all.slice(0, EXTRAS_MAX).map(({ kind, value }) => extra(kind, value.slice(0, TEXT_MAX)));
 }
 
@@ -39,30 +46,30 @@ export function macvtapOf(link: Link): { readonly parent: string; readonly mode:
   return isKnown && typeof link.link === 'string' ? { parent: link.link, mode } : null;
 }
 
-function ofLink(link: Link, links: readonly Link[]): readonly Extra[] {
+function linkExtras(link: Link, links: readonly Link[]): readonly Extra[] {
   const { ifname, ifalias = '', master, linkinfo } = link;
-  const found: Extra[] = [];
+  const extras: Extra[] = [];
   if (kindOf(link) !== 'tun' && macvtapOf(link) === null) {
     const parent = link.link ?? 'an interface of another network namespace';
-    found.push(extra(kindOf(link), `in ${detailOf(link, 'mode')} mode on ${parent}`));
+    extras.push(extra(kindOf(link), `in ${detailOf(link, 'mode')} mode on ${parent}`));
   }
   if (linkinfo?.info_slave_kind === 'bridge') {
     for (const [key, value] of Object.entries(linkinfo.info_slave_data ?? {})) {
       const isSet = OTHER_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
-      if (isSet && !PORT_FLAGS.includes(key)) found.push(extra('port setting', key));
+      if (isSet && !PORT_FLAGS.includes(key)) extras.push(extra('port setting', key));
     }
   } else if (master !== undefined) {
-    found.push(extra(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
+    extras.push(extra(`${linkinfo?.info_slave_kind ?? 'unknown'} master`, master));
   }
-  if (link.xdp !== undefined) found.push(extra('program', 'XDP'));
-  if (ifalias.startsWith(HOOK_ALIAS)) found.push(extra('label', ifalias.slice(HOOK_ALIAS.length)));
+  if (link.xdp !== undefined) extras.push(extra('program', 'XDP'));
+  if (ifalias.startsWith(HOOK_ALIAS)) extras.push(extra('label', ifalias.slice(HOOK_ALIAS.length)));
   for (const upper of links) {
-    if (upper.link === ifname) found.push(extra('stacked interface', upper.ifname));
+    if (upper.link === ifname) extras.push(extra('stacked interface', upper.ifname));
   }
   const isOn = (file: string): boolean => textOf(`/proc/sys/net/${file}`).trim() === '1';
-  if (isOn(`ipv4/conf/${ifname}/proxy_arp`)) found.push(extra('sysctl', 'proxy_arp'));
-  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`)) found.push(extra('sysctl', 'proxy_ndp'));
-  return found;
+  if (isOn(`ipv4/conf/${ifname}/proxy_arp`)) extras.push(extra('sysctl', 'proxy_arp'));
+  if (isOn(`ipv6/conf/${ifname}/proxy_ndp`)) extras.push(extra('sysctl', 'proxy_ndp'));
+  return extras;
 }
 
 interface Address {
@@ -122,12 +129,12 @@ async function groups(name: string): Promise<readonly Extra[]> {
 
 async function firewallRules(name: string): Promise<readonly Extra[]> {
   const texts = await Promise.all(FIREWALLS.map(outputIfAny));
-  const isNamed = texts.some((text) => interfacesIn(text).includes(name));
+  const isNamed = texts.some((text) => parseRuleInterfaces(text).includes(name));
   return isNamed ? [extra('firewall rules for', name)] : [];
 }
 
 /** The names that a firewall's rules may match an interface by. nft quotes them, except in a hook's devices. */
-export function interfacesIn(rules: string): readonly string[] {
+export function parseRuleInterfaces(rules: string): readonly string[] {
   const uses = /"([^"\n]*)"|\bdevices = \{([^}]*)\}|\s(?:-[io]|--physdev-(?:in|out)) (\S+)/g;
   return [...rules.matchAll(uses)].flatMap(
     ([, quoted, devices, option]) => quoted ?? option ?? devices?.match(/[^\s",]+/g) ?? [],

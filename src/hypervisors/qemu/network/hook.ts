@@ -3,7 +3,7 @@
 import { type Command, type Link, run } from '../../vmm/host/iproute.ts';
 import { type Attachment, type Extra, extraText } from './attachment.ts';
 import { readExtras } from './extras.ts';
-import { refusal } from './plan.ts';
+import { incompatibleNetworkError } from './plan.ts';
 
 export type HookAction = 'check' | 'up' | 'arrived' | 'down';
 
@@ -31,13 +31,13 @@ export class Hook {
     const { id, name, extras } = attachment;
     if (extras.length === 0) return null;
     const prepared = name === null ? [] : await readExtras(name, links);
-    const missing = extras.filter((extra) => !prepared.some((each) => standsFor(each, extra)));
+    const missing = extras.filter((extra) => !prepared.some((each) => coversExtra(each, extra)));
     if (missing.length === 0) return null;
     if (command.length === 0) {
       const problem = `has ${missing.map(extraText).join(', ')}, which dwcp cannot recreate at the destination`;
       const hint =
         "Set network.hook in the destination's configuration (docs/how-to/networks.md), or put the VM on a Linux bridge.";
-      throw refusal(id, problem, hint);
+      throw incompatibleNetworkError(id, problem, hint);
     }
     const hook = new Hook(command, vm, attachment);
     await hook.run('check', name ?? '');
@@ -57,7 +57,7 @@ export class Hook {
   async run(action: HookAction, name: string): Promise<void> {
     await run(this.command(action, name)).catch((error: Error) => {
       const problem = `was refused by the destination's network hook: ${error.message}`;
-      throw refusal(
+      throw incompatibleNetworkError(
         this.#attachment.id,
         problem,
         'Check the program that network.hook names there.',
@@ -67,7 +67,7 @@ export class Hook {
 }
 
 /** Each host has addresses of its own. A label asks for the hook every time. */
-function standsFor(prepared: Extra, { kind, value }: Extra): boolean {
+function coversExtra(prepared: Extra, { kind, value }: Extra): boolean {
   if (kind !== prepared.kind || kind === 'label') return false;
   return kind === 'address' || value === prepared.value;
 }

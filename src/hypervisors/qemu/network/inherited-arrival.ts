@@ -3,21 +3,21 @@
  * arrived meanwhile, or may be held for hours, during which its traffic must not be drawn here.
  */
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { ANNOUNCE } from '../../../protocols/vmm/settings.ts';
-import type { Chores } from './chores.ts';
+import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
+import type { PendingCommands } from './pending-commands.ts';
 
 export class InheritedArrival {
-  readonly #chores: Chores;
+  readonly #pendingCommands: PendingCommands;
   readonly #qemu: QemuProcess;
 
-  constructor(chores: Chores, qemu: QemuProcess) {
-    this.#chores = chores;
+  constructor(pendingCommands: PendingCommands, qemu: QemuProcess) {
+    this.#pendingCommands = pendingCommands;
     this.#qemu = qemu;
     if (this.#isDue) onceLoaded(qemu, () => this.#arrive());
   }
 
   /** Asks QEMU, because its events are lost while no agent listens. */
-  look(): void {
+  poll(): void {
     if (!this.#isDue) return;
     this.#qemu.execute('query-status', {}, (answer) => {
       if (answer.ok && (answer.value as { status?: unknown }).status !== 'inmigrate')
@@ -26,17 +26,17 @@ export class InheritedArrival {
   }
 
   get #isDue(): boolean {
-    return this.#chores.inheritedArrivals.has(this.#qemu.reference.pid);
+    return this.#pendingCommands.inheritedArrivals.has(this.#qemu.reference.pid);
   }
 
   #arrive(): void {
     const { pid, name } = this.#qemu.reference;
-    const key = this.#chores.inheritedArrivals.get(pid);
+    const key = this.#pendingCommands.inheritedArrivals.get(pid);
     if (key === undefined) return;
-    this.#chores.inheritedArrivals.delete(pid);
-    this.#chores.arrive(key).then(
-      () => this.#qemu.execute('announce-self', ANNOUNCE, () => {}),
-      ({ message }: Error) => this.#chores.warn(`"${name}": ${message}`),
+    this.#pendingCommands.inheritedArrivals.delete(pid);
+    this.#pendingCommands.arrive(key).then(
+      () => this.#qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {}),
+      ({ message }: Error) => this.#pendingCommands.warn(`"${name}": ${message}`),
     );
   }
 }

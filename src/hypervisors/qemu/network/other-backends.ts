@@ -1,10 +1,10 @@
 /** Applies `network.allow` to the ways in which QEMU reaches an interface without a tap from the agent. */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import { checkAllowed, refusal } from './plan.ts';
+import { checkAllowed, incompatibleNetworkError } from './plan.ts';
 import { NETWORK_OPTIONS } from './tap-options.ts';
 
 /** These backends send frames straight through the interface that `ifname=` names. */
-const ON_AN_INTERFACE = /^(?:af-xdp|netmap)$/;
+const INTERFACE_BACKEND_TYPES = /^(?:af-xdp|netmap)$/;
 /** `-set` changes a backend after the agent has read it. */
 const REDIRECTS = /^(?:netdev|nic|net)\.([^.]+)\.(?:type|ifname)=/;
 
@@ -18,12 +18,16 @@ export function checkOtherBackends(
     const redirected = name === 'set' ? REDIRECTS.exec(value ?? '')?.[1] : undefined;
     if (redirected !== undefined) {
       const problem = "is changed by -set, which the destination's network.allow cannot follow";
-      throw refusal(redirected, problem, 'Put the setting into the -netdev option itself.');
+      throw incompatibleNetworkError(
+        redirected,
+        problem,
+        'Put the setting into the -netdev option itself.',
+      );
     }
     if (!NETWORK_OPTIONS.includes(name)) continue;
     const settings = Settings.read(value ?? '', 'type');
     const type = settings.get('type') ?? '';
-    if (ON_AN_INTERFACE.test(type)) {
+    if (INTERFACE_BACKEND_TYPES.test(type)) {
       checkAllowed(settings.get('id') ?? type, settings.get('ifname') ?? '', { allow });
     }
   }

@@ -3,10 +3,10 @@ import { DwcpError } from '../../../util/errors.ts';
 import {
   detailOf,
   filteringOf,
+  findLinkByName,
   isBridge,
   kindOf,
   type Link,
-  named,
   type PortVlans,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
@@ -29,7 +29,7 @@ export interface TapPlan {
 }
 
 /** Names that a kernel or a manager numbered, and that mean nothing on another host. */
-const NUMBERED = /^(?:tap|vnet)\d+$/;
+const AUTO_NUMBERED_NAME = /^(?:tap|vnet)\d+$/;
 /** A bridge takes the lowest address of its ports, and no unicast address is higher than this. */
 const HIGHEST_ADDRESS = 'fe:ff:ff:ff:ff:ff';
 
@@ -40,20 +40,20 @@ export function planTap(wanted: Attachment, ifname: string | null, host: HostNet
   return wanted.bridge === null ? plan : planPort(plan, wanted.bridge, host);
 }
 
-export function refusal(id: string, problem: string, hint: string): DwcpError {
+export function incompatibleNetworkError(id: string, problem: string, hint: string): DwcpError {
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', `the VM's network ${id} ${problem}`, { hint });
 }
 
 function planName(wanted: Attachment, ifname: string | null, host: HostNetwork): TapPlan {
   const { id } = wanted;
-  const name = ifname ?? (NUMBERED.test(wanted.name ?? '') ? null : wanted.name);
-  const existing = named(host.links, name);
+  const name = ifname ?? (AUTO_NUMBERED_NAME.test(wanted.name ?? '') ? null : wanted.name);
+  const existing = findLinkByName(host.links, name);
   const fresh = { attachment: { ...wanted, name }, existing: null, warnings: [] };
   if (existing === undefined) return fresh;
   if (!isFreeTap(existing)) {
     if (ifname !== null) {
       const problem = `needs a tap named ${name}, and the destination uses that name already`;
-      throw refusal(id, problem, 'Give each VM its own ifname=, or omit it.');
+      throw incompatibleNetworkError(id, problem, 'Give each VM its own ifname=, or omit it.');
     }
     const warning = `network ${id}: its tap gets another name, because the destination uses ${name} already`;
     return { ...fresh, attachment: { ...wanted, name: null }, warnings: [warning] };
@@ -84,7 +84,7 @@ function planPort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
   const neededMtu = Math.min(attachment.mtu ?? 0, port.mtu ?? Infinity);
   if (neededMtu > bridge.mtu) {
     const problem = `needs MTU ${neededMtu}, and the destination's bridge ${port.name} has MTU ${bridge.mtu}`;
-    throw refusal(id, problem, 'Raise the MTU of that bridge and of its uplink.');
+    throw incompatibleNetworkError(id, problem, 'Raise the MTU of that bridge and of its uplink.');
   }
   // A bridge follows the lowest MTU of its ports, unless its own was set. The kernel does not say
   // whether it was, so only a bridge that differs from its ports is known to stay as it is.
@@ -105,9 +105,9 @@ function planPort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
 function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
   const { name } = port;
   const refuse = (problem: string, hint: string): DwcpError =>
-    refusal(id, `is on bridge ${name}, ${problem}`, hint);
+    incompatibleNetworkError(id, `is on bridge ${name}, ${problem}`, hint);
   checkAllowed(id, name, host);
-  const bridge = named(host.links, name);
+  const bridge = findLinkByName(host.links, name);
   if (bridge === undefined || !isBridge(bridge)) {
     const hint = `Create it on the destination: ip link add ${name} type bridge`;
     throw refuse('and the destination has no bridge of that name', hint);
@@ -124,9 +124,11 @@ function checkedBridge(id: string, port: BridgePort, host: HostNetwork): Link {
       'Give the bridge the same vlan_filtering and vlan_protocol on all hosts.',
     );
   }
-  const own = port.staticEntries.find(({ mac }) => host.links.some((at) => at.address === mac));
-  if (own !== undefined) {
-    const problem = `with a static entry for ${own.mac}, which is an address of the destination itself`;
+  const hostMacEntry = port.staticEntries.find(({ mac }) =>
+    host.links.some((at) => at.address === mac),
+  );
+  if (hostMacEntry !== undefined) {
+    const problem = `with a static entry for ${hostMacEntry.mac}, which is an address of the destination itself`;
     throw refuse(problem, 'Remove the entry at the source with: bridge fdb del');
   }
   return bridge;
@@ -147,10 +149,10 @@ function strandedVlans(
   peers: readonly Link[],
   host: HostNetwork,
 ): readonly string[] {
-  const carried = peers.flatMap(({ ifname }) => vlansOf(host.vlans, ifname));
+  const peerVlans = peers.flatMap(({ ifname }) => vlansOf(host.vlans, ifname));
   const stranded = (port.vlans ?? [])
     .filter(
-      (range) => !carried.some(({ first, last }) => first <= range.last && range.first <= last),
+      (range) => !peerVlans.some(({ first, last }) => first <= range.last && range.first <= last),
     )
     .map(({ first, last }) => (first === last ? first : `${first}-${last}`));
   if (stranded.length === 0) return [];
@@ -162,9 +164,9 @@ function strandedVlans(
 function planMacvtap(wanted: Attachment, { parent }: Macvtap, host: HostNetwork): TapPlan {
   const { id, mtu, address } = wanted;
   const refuse = (problem: string, hint: string): DwcpError =>
-    refusal(id, `is a macvtap on ${parent}, ${problem}`, hint);
+    incompatibleNetworkError(id, `is a macvtap on ${parent}, ${problem}`, hint);
   checkAllowed(id, parent, host);
-  const link = named(host.links, parent);
+  const link = findLinkByName(host.links, parent);
   if (link === undefined) {
     const hint = 'Give the interface the same name on all hosts.';
     throw refuse('and the destination has no interface of that name', hint);
@@ -198,5 +200,9 @@ export function checkAllowed(
     pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern;
   if (allow.some(matches)) return;
   const problem = `would be connected to ${name}, which the destination does not allow`;
-  throw refusal(id, problem, `Add ${name} to network.allow in the destination's configuration.`);
+  throw incompatibleNetworkError(
+    id,
+    problem,
+    `Add ${name} to network.allow in the destination's configuration.`,
+  );
 }

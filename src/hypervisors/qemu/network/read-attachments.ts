@@ -4,10 +4,10 @@ import { linkOf } from '../../vmm/find-process.ts';
 import {
   detailOf,
   filteringOf,
+  findLinkByName,
   isBridge,
   kindOf,
   type Link,
-  named,
   query,
   readLinks,
   readVlans,
@@ -49,7 +49,7 @@ export async function readAttachments(
   const namespace = linkOf(`/proc/${pid}/ns/net`);
   if (namespace !== '' && namespace !== linkOf('/proc/self/ns/net')) {
     return backends.map((backend) =>
-      unseen(backend, 'in another network namespace than the agent'),
+      unreadableAttachment(backend, 'in another network namespace than the agent'),
     );
   }
   const links = await readLinks();
@@ -57,7 +57,7 @@ export async function readAttachments(
   return Promise.all(
     backends.map((backend) => {
       const link = found.get(backend);
-      return link === undefined ? unfound(backend) : read(backend, link, links);
+      return link === undefined ? attachmentFromOptions(backend) : read(backend, link, links);
     }),
   );
 }
@@ -75,13 +75,16 @@ function interfacesOf(
   const found = new Map<TapBackend, Link>();
   for (const backend of backends) {
     const { settings } = backend;
-    const link = named(links, settings.get('ifname') ?? open.get(settings.get('fd') ?? ''));
+    const link = findLinkByName(
+      links,
+      settings.get('ifname') ?? open.get(settings.get('fd') ?? ''),
+    );
     if (link !== undefined && (names.size === 0 || names.has(link.ifname)))
       found.set(backend, link);
   }
-  const taken = new Set(found.values());
+  const assignedLinks = new Set(found.values());
   const left = links
-    .filter((link) => names.has(link.ifname) && !taken.has(link))
+    .filter((link) => names.has(link.ifname) && !assignedLinks.has(link))
     .sort((one, other) => one.ifindex - other.ifindex);
   for (const backend of backends) {
     const link = found.has(backend) || backend.settings.get('fd') ? undefined : left.shift();
@@ -91,18 +94,18 @@ function interfacesOf(
 }
 
 /** An agent that may not inspect QEMU still learns the bridge that a helper was asked for. */
-function unfound(backend: TapBackend): Attachment {
+function attachmentFromOptions(backend: TapBackend): Attachment {
   const bridge = backend.settings.get('br');
-  if (bridge === null) return unseen(backend, 'that the agent cannot find');
+  if (bridge === null) return unreadableAttachment(backend, 'that the agent cannot find');
   return { ...bareAttachment(backend.id), isUp: true, bridge: barePort(bridge) };
 }
 
-function unseen({ id, queues }: TapBackend, where: string): Attachment {
+function unreadableAttachment({ id, queues }: TapBackend, where: string): Attachment {
   return { ...bareAttachment(id), queues, extras: [{ kind: 'an interface', value: where }] };
 }
 
 async function read(backend: TapBackend, link: Link, links: readonly Link[]): Promise<Attachment> {
-  const master = named(links, link.master);
+  const master = findLinkByName(links, link.master);
   const [bridge, extras] = await Promise.all([
     master !== undefined && isBridge(master) ? readPort(link, master) : null,
     readExtras(link.ifname, links),

@@ -18,12 +18,17 @@ export interface TapDescriptors {
 export const NETWORK_OPTIONS: readonly string[] = ['netdev', 'nic', 'net'];
 
 /** Settings that name a descriptor or a program at the source. */
-const OF_SOURCE: ReadonlySet<string> = new Set([
+const SOURCE_ONLY_KEYS: ReadonlySet<string> = new Set([
   ...['fd', 'fds', 'vhostfd', 'vhostfds', 'script', 'downscript', 'helper', 'br'],
 ]);
 
 /** Settings that QEMU takes only for a tap that it opens itself. */
-const OF_OPENING: ReadonlySet<string> = new Set([...OF_SOURCE, 'ifname', 'queues', 'vnet_hdr']);
+const TAP_OPENING_KEYS: ReadonlySet<string> = new Set([
+  ...SOURCE_ONLY_KEYS,
+  'ifname',
+  'queues',
+  'vnet_hdr',
+]);
 
 /** The tap and bridge backends, in the order in which QEMU creates them. */
 export function tapOptions(options: readonly CommandOption[]): readonly TapOption[] {
@@ -54,7 +59,7 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
     const hasVhostFd = (settings.get('vhostfd') ?? settings.get('vhostfds')) !== null;
     const on = option.value?.startsWith('{') ? true : 'on';
     return settings
-      .without((key) => OF_SOURCE.has(key))
+      .without((key) => SOURCE_ONLY_KEYS.has(key))
       .with({
         ...(hasVhostFd && !settings.isOn('vhost') ? { vhost: on } : {}),
         type: 'tap',
@@ -68,7 +73,7 @@ export function plainTaps(options: readonly CommandOption[]): readonly CommandOp
 export function withDescriptors(settings: Settings, { queues, vhost }: TapDescriptors): Settings {
   const plural = queues.length > 1 ? 's' : '';
   return settings
-    .without((key) => OF_OPENING.has(key))
+    .without((key) => TAP_OPENING_KEYS.has(key))
     .with({
       [`fd${plural}`]: queues.join(':'),
       [`vhostfd${plural}`]: vhost.length > 0 ? vhost.join(':') : null,

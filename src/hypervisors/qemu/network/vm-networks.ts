@@ -6,35 +6,35 @@
 import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/vmm/host.ts';
 import type { InterfaceNeed } from '../../../ports/vmm/needs.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { ANNOUNCE } from '../../../protocols/vmm/settings.ts';
+import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { ProcessIdentity } from '../../process-fence.ts';
+import type { ProcessIdentity } from '../../process-control.ts';
 import { readCommandLine, type Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import { detailOf, iproute, readLinks, readVlans } from '../../vmm/host/iproute.ts';
 import { type Attachment, bareAttachment, INTERFACE_NAME, QUEUES_MAX } from './attachment.ts';
-import { Chores } from './chores.ts';
 import { arrivalCommands, configure } from './configure.ts';
 import { Devices, type OpenInterface } from './devices.ts';
 import { Hook } from './hook.ts';
 import { onceLoaded } from './inherited-arrival.ts';
 import { deviceOfMacvtap, isOpenInQemu } from './open-interfaces.ts';
 import { checkOtherBackends } from './other-backends.ts';
-import { type HostNetwork, planTap, refusal, type TapPlan } from './plan.ts';
+import { PendingCommands } from './pending-commands.ts';
+import { type HostNetwork, incompatibleNetworkError, planTap, type TapPlan } from './plan.ts';
 import { rewriteTaps, tapOptions, withDescriptors } from './tap-options.ts';
 
-export interface NetworkParts {
+export interface NetworkDependencies {
   readonly dataDir: string;
   readonly network?: Partial<NetworkSettings> | undefined;
   readonly vm: string;
   readonly attachments: readonly Attachment[];
   /** Told what will differ from the source. */
-  readonly remarks?: { warn(text: string): void };
+  readonly warnings?: { warn(text: string): void };
   /** A dry run, whose QEMU gets nameless taps that stay down. */
   readonly isTrial?: boolean | undefined;
 }
 
 /** QEMU's arguments, and the descriptors that it inherits from number 3 on. */
-export interface Inheritance {
+export interface ArgsAndDescriptors {
   readonly args: readonly string[];
   readonly descriptors: readonly number[];
 }
@@ -49,22 +49,23 @@ interface OpenTap extends PlannedTap {
   readonly name: string;
 }
 
-const FIRST_INHERITED = 3;
+const FIRST_INHERITED_FD = 3;
 
 export class VmNetworks {
-  readonly #parts: NetworkParts;
+  readonly #dependencies: NetworkDependencies;
   readonly #settings: NetworkSettings;
-  readonly #chores: Chores;
-  readonly #key = Chores.newKey();
+  readonly #pendingCommands: PendingCommands;
+  readonly #key = PendingCommands.newKey();
   /** The taps of the latest `launch`, which may be tried again. */
   #taps: OpenTap[] = [];
   #arrival: Promise<void> | null = null;
 
-  constructor(parts: NetworkParts) {
-    const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } = parts.network ?? {};
-    this.#parts = parts;
+  constructor(dependencies: NetworkDependencies) {
+    const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } =
+      dependencies.network ?? {};
+    this.#dependencies = dependencies;
     this.#settings = { allow, hook };
-    this.#chores = Chores.of(parts.dataDir);
+    this.#pendingCommands = PendingCommands.of(dependencies.dataDir);
   }
 
   /**
@@ -72,19 +73,19 @@ export class VmNetworks {
    * them. Rejects with `ERR_DWCP_INCOMPATIBLE` before any change if this host cannot connect them.
    */
   async launch<T extends { readonly process: ProcessIdentity }>(
-    given: Inheritance,
-    start: (inheritance: Inheritance) => Promise<T>,
+    inheritance: ArgsAndDescriptors,
+    start: (inheritance: ArgsAndDescriptors) => Promise<T>,
   ): Promise<T> {
-    const planned = await this.#plan(given.args);
-    if (planned.length === 0) return start(given);
+    const planned = await this.#plan(inheritance.args);
+    if (planned.length === 0) return start(inheritance);
     const devices = new Devices();
     this.#taps = [];
     try {
-      const started = await start(await this.#open(planned, given, devices));
-      this.#chores.follow(this.#key, started.process);
+      const started = await start(await this.#open(planned, inheritance, devices));
+      this.#pendingCommands.follow(this.#key, started.process);
       return started;
     } catch (error) {
-      await this.#chores.end(this.#key);
+      await this.#pendingCommands.end(this.#key);
       throw error;
     } finally {
       devices.close();
@@ -106,12 +107,12 @@ export class VmNetworks {
 
   /** As `launch`, for a VM that boots here. Its guest speaks at once, so the taps are connected first. */
   boot<T extends { readonly process: ProcessIdentity }>(
-    given: Inheritance,
-    start: (inheritance: Inheritance) => Promise<T>,
+    inheritance: ArgsAndDescriptors,
+    start: (inheritance: ArgsAndDescriptors) => Promise<T>,
   ): Promise<T> {
-    return this.launch(given, async (inheritance) => {
+    return this.launch(inheritance, async (inheritance) => {
       await this.connect();
-      await this.#chores.arrive(this.#key).catch((cause: Error) => {
+      await this.#pendingCommands.arrive(this.#key).catch((cause: Error) => {
         throw new DwcpError('ERR_DWCP_INCOMPATIBLE', cause.message, {
           hint: "Check this host's network, and the program that network.hook names.",
           cause,
@@ -123,7 +124,7 @@ export class VmNetworks {
 
   /** Connects the taps, except for what would draw the VM's traffic here. After a failure, kill QEMU. */
   async connect(): Promise<void> {
-    if (this.#parts.isTrial) return;
+    if (this.#dependencies.isTrial) return;
     for (const { name, attachment, hook } of this.#taps) {
       await configure(name, attachment);
       await hook?.run('up', name);
@@ -131,7 +132,7 @@ export class VmNetworks {
   }
 
   /** Does the rest as soon as QEMU has loaded the incoming VM. */
-  arriveWith(qemu: QemuProcess): void {
+  connectOnceLoaded(qemu: QemuProcess): void {
     if (this.#taps.length > 0) onceLoaded(qemu, () => void this.#arrive(qemu));
   }
 
@@ -146,27 +147,27 @@ export class VmNetworks {
 
   /** Never rejects: in post-copy the VM already runs here, and failing its migration would end it. */
   #arrive(qemu: QemuProcess): Promise<void> {
-    this.#arrival ??= this.#chores.arrive(this.#key).then(
+    this.#arrival ??= this.#pendingCommands.arrive(this.#key).then(
       (wasDue) => {
         // QEMU's first announcement may have found the path still closed.
-        if (wasDue) qemu.execute('announce-self', ANNOUNCE, () => {});
+        if (wasDue) qemu.execute('announce-self', ANNOUNCE_SELF_ARGUMENTS, () => {});
       },
       ({ message }: Error) => {
-        this.#chores.warn(`"${this.#parts.vm}": ${message}`);
-        this.#parts.remarks?.warn(message);
+        this.#pendingCommands.warn(`"${this.#dependencies.vm}": ${message}`);
+        this.#dependencies.warnings?.warn(message);
       },
     );
     return this.#arrival;
   }
 
   async #plan(args: readonly string[]): Promise<readonly PlannedTap[]> {
-    const { vm, attachments } = this.#parts;
+    const { vm, attachments } = this.#dependencies;
     const { allow, hook } = this.#settings;
     const options = readCommandLine(args);
     checkOtherBackends(options, allow);
     const taps = tapOptions(options);
     if (taps.length === 0) return [];
-    await this.#chores.sweep();
+    await this.#pendingCommands.sweep();
     const links = await readLinks();
     const host: HostNetwork = {
       links,
@@ -176,15 +177,19 @@ export class VmNetworks {
     };
     const planned: PlannedTap[] = [];
     for (const { id, settings } of taps) {
-      const wanted = attachments.find((each) => each.id === id) ?? bareAttachment(id);
-      const queues = wanted.queues ?? Number(settings.get('queues') ?? 1);
+      const wantedAttachment = attachments.find((each) => each.id === id) ?? bareAttachment(id);
+      const queues = wantedAttachment.queues ?? Number(settings.get('queues') ?? 1);
       const ifname = settings.get('ifname') || null;
       const isValid = Number.isInteger(queues) && queues >= 1 && queues <= QUEUES_MAX;
       if (!isValid || (ifname !== null && !INTERFACE_NAME.test(ifname.replace('%d', '0')))) {
-        throw refusal(id, 'has an invalid ifname= or queues=', "Correct the VM's arguments.");
+        throw incompatibleNetworkError(
+          id,
+          'has an invalid ifname= or queues=',
+          "Correct the VM's arguments.",
+        );
       }
-      const plan = planTap(wanted, ifname, host);
-      for (const warning of plan.warnings) this.#parts.remarks?.warn(warning);
+      const plan = planTap(wantedAttachment, ifname, host);
+      for (const warning of plan.warnings) this.#dependencies.warnings?.warn(warning);
       planned.push({
         ...plan,
         settings,
@@ -197,30 +202,37 @@ export class VmNetworks {
 
   async #open(
     planned: readonly PlannedTap[],
-    given: Inheritance,
+    inheritance: ArgsAndDescriptors,
     devices: Devices,
-  ): Promise<Inheritance> {
-    const descriptors = [...given.descriptors];
-    const inherit = (fd: number): number => FIRST_INHERITED + descriptors.push(fd) - 1;
+  ): Promise<ArgsAndDescriptors> {
+    const descriptors = [...inheritance.descriptors];
+    const inherit = (fd: number): number => FIRST_INHERITED_FD + descriptors.push(fd) - 1;
     const rewritten: Settings[] = [];
     for (const tap of planned) {
       const { attachment, settings, hook } = tap;
       const { name, queues } = await this.#openInterface(tap, devices).catch((cause: Error) => {
         if (cause instanceof DwcpError) throw cause;
         const hint = 'The agent needs /dev/net/tun and permission to create interfaces.';
-        throw refusal(attachment.id, `cannot be opened at the destination: ${cause.message}`, hint);
+        throw incompatibleNetworkError(
+          attachment.id,
+          `cannot be opened at the destination: ${cause.message}`,
+          hint,
+        );
       });
       const vhost = settings.isOn('vhost') ? devices.vhost(queues.length) : [];
       const numbers = { queues: queues.map(inherit), vhost: vhost.map(inherit) };
       rewritten.push(withDescriptors(settings, numbers));
       this.#taps.push({ ...tap, name });
-      if (this.#parts.isTrial) continue;
-      this.#chores.add(this.#key, { onArrival: arrivalCommands(name, attachment) });
+      if (this.#dependencies.isTrial) continue;
+      this.#pendingCommands.add(this.#key, { onArrival: arrivalCommands(name, attachment) });
       if (hook === null) continue;
       const [onArrival, onEnd] = [[hook.command('arrived', name)], [hook.command('down', name)]];
-      this.#chores.add(this.#key, { onArrival, onEnd });
+      this.#pendingCommands.add(this.#key, { onArrival, onEnd });
     }
-    const options = rewriteTaps(readCommandLine(given.args), () => rewritten.shift() as Settings);
+    const options = rewriteTaps(
+      readCommandLine(inheritance.args),
+      () => rewritten.shift() as Settings,
+    );
     return { args: writeCommandLine(options), descriptors };
   }
 
@@ -233,7 +245,7 @@ export class VmNetworks {
       isMultiqueue: queues > 1 || (existing !== null && detailOf(existing, 'multi_queue') === true),
       hasVnetHeader: settings.flat().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
     };
-    if (this.#parts.isTrial) {
+    if (this.#dependencies.isTrial) {
       // An agent that is not root can open only the taps that were prepared for it.
       const mayCreate = existing === null || macvtap !== null || process.getuid?.() === 0;
       return devices.tap(mayCreate ? { ...request, name: 'dwcp-trial%d' } : request);
@@ -241,8 +253,10 @@ export class VmNetworks {
     if (macvtap === null) return devices.tap(request);
     if (existing !== null) return devices.macvtap(existing.ifname, queues);
     // Unlike a tap, a macvtap outlives its descriptors. No other interface ever gets this name.
-    const name = `dwcp${Chores.newKey()}`;
-    this.#chores.add(this.#key, { onEnd: [{ argv: ['ip', 'link', 'delete', 'dev', name] }] });
+    const name = `dwcp${PendingCommands.newKey()}`;
+    this.#pendingCommands.add(this.#key, {
+      onEnd: [{ argv: ['ip', 'link', 'delete', 'dev', name] }],
+    });
     await iproute(
       ...['ip', 'link', 'add', 'link', macvtap.parent, 'name', name],
       ...(address === null ? [] : ['address', address]),

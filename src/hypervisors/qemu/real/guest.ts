@@ -9,15 +9,15 @@ import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
 import { PAGE_BYTES } from '../../vmm/memory.ts';
-import type { Qmp, QmpAsker } from '../../vmm/qmp.ts';
+import type { Qmp, QmpClient } from '../../vmm/qmp.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
-import { isShutOut } from '../confinement/confinement.ts';
+import { cannotAccessDataDirectory } from '../confinement/confinement.ts';
 import { readConsoles } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
-import { Chores } from '../network/chores.ts';
 import { InheritedArrival } from '../network/inherited-arrival.ts';
+import { PendingCommands } from '../network/pending-commands.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { QemuWithSwtpm } from '../tpm/qemu-process.ts';
@@ -25,7 +25,7 @@ import { guestFiles } from './files.ts';
 import { RealInspector } from './inspector.ts';
 import { sourceMemory } from './source-memory.ts';
 
-export interface RealQemuGuestParts {
+export interface RealQemuGuestDependencies {
   readonly reference: GuestReference;
   readonly record: QemuRecord;
   readonly runDirectory: string;
@@ -46,9 +46,20 @@ export class RealQemuGuest extends QemuGuest {
   readonly #networkArrival: InheritedArrival;
   #hostPageBytes: number | null = null;
 
-  constructor(parts: RealQemuGuestParts) {
-    const { reference, record, runDirectory, qmp, directUnderKvm = DIRECT_UNDER_KVM } = parts;
-    const process = new QemuWithSwtpm(reference, runDirectory, qmp, isShutOut(reference.pid));
+  constructor(dependencies: RealQemuGuestDependencies) {
+    const {
+      reference,
+      record,
+      runDirectory,
+      qmp,
+      directUnderKvm = DIRECT_UNDER_KVM,
+    } = dependencies;
+    const process = new QemuWithSwtpm(
+      reference,
+      runDirectory,
+      qmp,
+      cannotAccessDataDirectory(reference.pid),
+    );
     const inspector = new RealInspector(process, record, directUnderKvm);
     const description: GuestDescription = {
       kind: 'qemu',
@@ -60,7 +71,7 @@ export class RealQemuGuest extends QemuGuest {
     };
     const clock = systemClock();
     const dataDir = dataDirectoryOf(runDirectory);
-    const host = realDiskHost({ dataDir, qemu: parts.qemu ?? DEFAULT_QEMU });
+    const host = realDiskHost({ dataDir, qemu: dependencies.qemu ?? DEFAULT_QEMU });
     const kernel = realProcessDisks(reference.pid, runDirectory);
     super({
       process,
@@ -75,25 +86,25 @@ export class RealQemuGuest extends QemuGuest {
     this.#process = process;
     this.#inspector = inspector;
     this.#args = record.args;
-    this.#networkArrival = new InheritedArrival(Chores.of(dataDir), process);
+    this.#networkArrival = new InheritedArrival(PendingCommands.of(dataDir), process);
   }
 
   /** Also refreshes `consoles`, because the monitor can move them without any event. */
-  override lookAtNeeds(done: Completion<void>): void {
-    this.#networkArrival.look();
+  override refreshNeeds(done: Completion<void>): void {
+    this.#networkArrival.poll();
     complete(
       async () => readConsoles(await this.qmp(), this.#args),
       (read) => {
         if (read.ok) this.consoles = read.value;
-        super.lookAtNeeds(done);
+        super.refreshNeeds(done);
       },
     );
   }
 
   get hostPageBytes(): number | null {
     if (this.#hostPageBytes !== null) return this.#hostPageBytes;
-    const found = attempt(() => hostPageBytes(this.reference.pid));
-    if (found.ok) this.#hostPageBytes = found.value;
+    const pageSizeOutcome = attempt(() => hostPageBytes(this.reference.pid));
+    if (pageSizeOutcome.ok) this.#hostPageBytes = pageSizeOutcome.value;
     return this.#hostPageBytes;
   }
 
@@ -101,7 +112,7 @@ export class RealQemuGuest extends QemuGuest {
     return this.#process.qmp();
   }
 
-  cpu(qmp?: QmpAsker): Promise<GuestCpu | null> {
+  cpu(qmp?: QmpClient): Promise<GuestCpu | null> {
     return this.#inspector.cpu(qmp);
   }
 }

@@ -10,27 +10,31 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { QemuInspector, RamProbe } from '../../../ports/qemu/guest.ts';
 import type { ImagePlaces } from '../../../ports/vmm/disk-images.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
-import { RemarkList } from '../../../protocols/migration/remarks.ts';
+import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { migrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { ifPresent } from '../../record-file.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
-import { directObstacle } from '../../vmm/direct/obstacle.ts';
-import { findRam, sizeOfAll } from '../../vmm/direct/ram-files.ts';
-import { NO_DISKS, toldDisk } from '../../vmm/disk-terms.ts';
-import { cautioned, findLost, type LostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
+import { findRam, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
+import { NO_DISKS, pickDiskDescription } from '../../vmm/disk-parameters.ts';
+import {
+  findLostFiles,
+  type LostFiles,
+  withLostFileCaution,
+} from '../../vmm/disks/contents/lost-files.ts';
 import { describeFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
-import { commandLine, folderOf } from '../../vmm/find-process.ts';
-import { drivesIn, placed, readDevices, readDrives } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
+import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
 import { withConfigFiles } from '../config-files.ts';
@@ -38,22 +42,26 @@ import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { checkReopening } from '../disks/confined-images.ts';
 import { refuseShareable } from '../disks/shareable.ts';
-import { describeLaunch, type LaunchSource, type LaunchTerms } from '../launch/launch-terms.ts';
+import {
+  describeLaunch,
+  type LaunchParameters,
+  type LaunchSource,
+} from '../launch/launch-parameters.ts';
 import { readNetworks, tapsInOrder } from '../launch/networks.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
 import { tapLinkOf } from '../network/attachment.ts';
-import { glanceAtTaps } from '../network/changes.ts';
+import { checkTapsInSysfs } from '../network/changes.ts';
 import { readAttachments } from '../network/read-attachments.ts';
-import { remarkOnTaps } from '../network/source-remarks.ts';
+import { warnAboutTaps } from '../network/source-warnings.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { RunRecords } from '../run-directory.ts';
 import { readBlocks } from '../runtime/blocks.ts';
 import { describeRunTime } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
-import { changeSince, type Watched } from '../runtime/watch.ts';
+import { changeSince, type WatchedState } from '../runtime/watch.ts';
+import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, stateOf, tpmRecordVersion } from '../tpm/record.ts';
-import { describeTpm } from '../tpm/terms.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
@@ -61,7 +69,7 @@ export class RealInspector implements QemuInspector {
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
   #cpu: GuestCpu | null = null;
-  #snapshot: Promise<QmpAsker> | null = null;
+  #snapshot: Promise<QmpClient> | null = null;
   #places: (ImagePlaces & { readonly version: string }) | null = null;
 
   constructor(process: RealQemuProcess, record: QemuRecord, directUnderKvm: boolean) {
@@ -72,17 +80,20 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Cached, because a process's CPU never changes. Null for a guest that is not x86. */
-  async cpu(qmp?: QmpAsker): Promise<GuestCpu | null> {
+  async cpu(qmp?: QmpClient): Promise<GuestCpu | null> {
     this.#cpu ??= await readGuestCpu(qmp ?? (await this.#process.qmp()));
     return this.#cpu;
   }
 
-  readNeeds(known: GuestNeeds, done: Completion<GuestNeeds>): void {
+  readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void {
     complete(async () => {
       const qmp = await this.#process.qmp();
       const { blocker } = migrationInfo(await qmp.ask('query-migrate'));
-      const cpu = known.cpu === null ? await this.cpu() : null;
-      return { blocker, cpu: cpu === null ? known.cpu : cpuNeeds(cpu, await acceleratorOf(qmp)) };
+      const cpu = knownNeeds.cpu === null ? await this.cpu() : null;
+      return {
+        blocker,
+        cpu: cpu === null ? knownNeeds.cpu : cpuNeeds(cpu, await acceleratorOf(qmp)),
+      };
     }, done);
   }
 
@@ -90,64 +101,66 @@ export class RealInspector implements QemuInspector {
     complete(async () => {
       const qmp = await this.#sharedSnapshot();
       const ram = await findRam(qmp, this.#pid);
-      const obstacle = await directObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
-      return { obstacle, sharedBytes: 'files' in ram ? sizeOfAll(ram.files) : 0 };
+      const obstacle = await findDirectPathObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
+      return { obstacle, sharedBytes: 'files' in ram ? totalSizeBytes(ram.files) : 0 };
     }, done);
   }
 
   readAhead(): void {
     const { args } = this.#record;
     complete(
-      () => hashBootFiles({ args, folder: folderOf(this.#pid) }),
+      () => hashBootFiles({ args, workingDirectory: workingDirectoryOf(this.#pid) }),
       () => {},
     );
   }
 
-  describeLaunch(wishes: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
+  describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
     this.#examine(async () => {
       const qmp = await this.#sharedSnapshot();
-      const remarks = new RemarkList();
+      const warnings = new WarningCollector();
       const record = this.#recordNow();
-      const args = withConfigFiles(record.args, folderOf(this.#pid));
+      const args = withConfigFiles(record.args, workingDirectoryOf(this.#pid));
       const networks = readNetworks(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
       const [{ launch, disks }, attachments] = await Promise.all([
-        this.#describe(qmp, { ...record, args, networks }, wishes, remarks),
-        networks.then((found) => readAttachments(tapsInOrder(found, args), this.#pid)),
+        this.#describe(qmp, { ...record, args, networks }, options, warnings),
+        networks.then((resolvedNetworks) =>
+          readAttachments(tapsInOrder(resolvedNetworks, args), this.#pid),
+        ),
       ]);
-      remarkOnTaps(attachments, remarks);
+      warnAboutTaps(attachments, warnings);
       const taps = attachments.map(tapLinkOf);
-      return { launch: { ...launch, attachments, taps, ...remarks.forLaunch }, disks };
+      return { launch: { ...launch, attachments, taps, ...warnings.launchFields }, disks };
     }, done);
   }
 
   async #describe(
-    qmp: QmpAsker,
+    qmp: QmpClient,
     source: LaunchSource,
-    wishes: MigrationRequestOptions,
-    remarks: RemarkList,
+    options: MigrationRequestOptions,
+    warnings: WarningCollector,
   ): Promise<DescribedLaunch> {
     const { reference, runDirectory } = this.#process;
     const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
     const [launch, cpu] = await Promise.all([
-      describeLaunch(qmp, this.#pid, source, remarks),
+      describeLaunch(qmp, this.#pid, source, warnings),
       this.cpu(),
     ]);
-    const lost = findLost(launch.vm.drives, this.#pid, folderOf(this.#pid));
-    const disks = await this.#findDisks(launch, lost, wishes);
+    const lost = findLostFiles(launch.vm.drives, this.#pid, workingDirectoryOf(this.#pid));
+    const disks = await this.#findDisks(launch, lost, options);
     const { vm, sharedDisks } = launch;
     await refuseShareable(qmp, vm.drives, disks.copied);
-    const parts = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
+    const inputs = { ...vm, args: launch.args, sharedDisks, disks, lost, pid: this.#pid };
     const [runTime, files] = await Promise.all([
-      describeRunTime(runningVm(qmp, this.#pid, remarks), launch, disks.copied),
-      describeFiles({ ...parts, folder: folderOf(this.#pid) }, remarks),
+      describeRunTime(runningVm(qmp, this.#pid, warnings), launch, disks.copied),
+      describeFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
     ]);
     // Only an older destination reads this. It stalls on hanging storage, so it is no default.
-    const namesByKeptDisks = wishes.disks === 'auto';
-    const args = wishes.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
+    const namesByKeptDisks = options.disks === 'auto';
+    const args = options.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
     return {
       launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...files, ...runTime },
-      disks: disks.copied.map(toldDisk),
+      disks: disks.copied.map(pickDiskDescription),
     };
   }
 
@@ -156,7 +169,9 @@ export class RealInspector implements QemuInspector {
       const { reference, runDirectory } = this.#process;
       const qmp = snapshotOf(await this.#process.qmp());
       const { memoryBytes, sharedDisks: declared } = this.#recordNow();
-      const sharedDisks = declared.map((disk) => placed(disk, folderOf(this.#pid)));
+      const sharedDisks = declared.map((disk) =>
+        resolveImagePath(disk, workingDirectoryOf(this.#pid)),
+      );
       const vm = { qmp, reference, runDirectory, memoryBytes, sharedDisks, isDirect };
       await checkSource(vm, options);
       await checkReopening(reference.name, this.#pid, qmp);
@@ -171,14 +186,14 @@ export class RealInspector implements QemuInspector {
     complete(async () => {
       const vm = asDefinition(launch?.['vm']);
       if (vm === null) return;
-      glanceAtTaps(this.#process.reference.name, launch ?? {});
+      checkTapsInSysfs(this.#process.reference.name, launch ?? {});
       const qmp = await this.#process.qmp();
-      const folder = folderOf(this.#pid);
+      const workingDirectory = workingDirectoryOf(this.#pid);
       const blocks = readBlocks(qmp);
       const [drives, devices, change] = await Promise.all([
-        blocks.then((answer) => drivesIn(answer, folder)),
+        blocks.then((answer) => parseDrives(answer, workingDirectory)),
         readDevices(qmp),
-        changeSince(launch?.['watched'] as Watched | undefined, qmp, blocks),
+        changeSince(launch?.['watched'] as WatchedState | undefined, qmp, blocks),
       ]);
       const difference = differenceBetween({ ...vm, drives, devices }, vm) ?? change;
       if (difference === null) return;
@@ -207,8 +222,8 @@ export class RealInspector implements QemuInspector {
   }
 
   #placesOf({ sharedDisks }: QemuRecord): ImagePlaces {
-    const folder = folderOf(this.#pid);
-    const resolve = (file: string): string => placed(file, folder);
+    const workingDirectory = workingDirectoryOf(this.#pid);
+    const resolve = (file: string): string => resolveImagePath(file, workingDirectory);
     const sharedFiles = new Set(sharedDisks.map(resolve));
     const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
     const tpmDirectory = stateOf(tpm)?.directory ?? null;
@@ -216,7 +231,7 @@ export class RealInspector implements QemuInspector {
   }
 
   /** Inspections that begin together ask each question once. */
-  #sharedSnapshot(): Promise<QmpAsker> {
+  #sharedSnapshot(): Promise<QmpClient> {
     this.#snapshot ??= this.#process
       .qmp()
       .finally(() => {
@@ -228,30 +243,32 @@ export class RealInspector implements QemuInspector {
 
   #examine<T>(work: () => Promise<T>, done: Completion<T>): void {
     const refuse = async (error: unknown): Promise<never> => {
-      const reading = this.#process.qmp().then((qmp) => readDrives(qmp, folderOf(this.#pid)));
-      throw cautioned(error, await reading.catch(() => []), this.#pid);
+      const reading = this.#process
+        .qmp()
+        .then((qmp) => readDrives(qmp, workingDirectoryOf(this.#pid)));
+      throw withLostFileCaution(error, await reading.catch(() => []), this.#pid);
     };
     complete(() => work().catch(refuse), done);
   }
 
   async #findDisks(
-    { vm: { drives }, sharedDisks }: LaunchTerms,
+    { vm: { drives }, sharedDisks }: LaunchParameters,
     lost: LostFiles,
-    wishes: MigrationRequestOptions,
-  ): Promise<DiskTerms> {
+    options: MigrationRequestOptions,
+  ): Promise<DiskParameters> {
     // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
     // `findDisks` must then report that no such disk exists.
-    const hasChoices = Object.keys(wishes.diskChoices ?? {}).length > 0;
+    const hasChoices = Object.keys(options.diskChoices ?? {}).length > 0;
     if (!hasChoices && drives.every(({ medium }) => medium === null)) return NO_DISKS;
     const source = {
       process: this.#process,
       files: IMAGE_FILES,
       drives,
       declared: new Set(sharedDisks),
-      folder: folderOf(this.#pid),
+      workingDirectory: workingDirectoryOf(this.#pid),
       lost,
     };
-    return promised((done) => runSteps(systemClock(), findDisks(source, wishes), done));
+    return toPromise((done) => runSteps(systemClock(), findDisks(source, options), done));
   }
 
   /**

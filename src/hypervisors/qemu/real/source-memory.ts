@@ -10,13 +10,13 @@ import { complete } from '../../../util/promised.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { lastScanMs } from '../../vmm/direct/scan-time.ts';
-import { readDiskTerms, readOffers } from '../../vmm/disk-terms.ts';
-import { referToDisks } from '../../vmm/disks/references.ts';
+import { readDiskParameters, readOffers } from '../../vmm/disk-parameters.ts';
+import { useOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { keptFiles } from '../disks/kept-files.ts';
+import { uncopiedFiles } from '../disks/uncopied-files.ts';
 import type { RealQemuProcess } from '../process.ts';
 
 export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
@@ -30,8 +30,8 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
     shareKeptDisks: (options, done) =>
       complete(async () => {
-        readOffers(options.endpoint, readDiskTerms(options));
-        return referToDisks(options, keptFiles(options), memoryBytes);
+        readOffers(options.endpoint, readDiskParameters(options));
+        return useOfferedDisks(options, uncopiedFiles(options), memoryBytes);
       }, done),
   };
 }
@@ -51,11 +51,12 @@ async function track(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
   return {
     region,
     tracker,
-    checkLeftOut: (done) => complete(() => checkLeftOut(qmp, sharedBytes), done),
+    checkSharedRamExcluded: (done) =>
+      complete(() => checkSharedRamExcluded(qmp, sharedBytes), done),
   };
 }
 
-async function checkLeftOut(qmp: Qmp, sharedBytes: number): Promise<void> {
+async function checkSharedRamExcluded(qmp: Qmp, sharedBytes: number): Promise<void> {
   const { totalBytes } = migrationInfo(await qmp.ask('query-migrate'));
   if (totalBytes < sharedBytes) return;
   // A large total does not yet prove that QEMU will send the shared RAM, because video memory may

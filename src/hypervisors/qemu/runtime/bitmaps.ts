@@ -2,13 +2,13 @@
  * Decides how each of a backup tool's dirty bitmaps arrives. QEMU stores a persistent one in its
  * image, where the destination finds it if the image is shared. The others go in QEMU's stream.
  */
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { CarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
+import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { driveName, readBlocks, readNodes } from './blocks.ts';
 import { isMentioned } from './running-vm.ts';
 
@@ -17,30 +17,30 @@ const NAME_BYTES_MAX = 255;
 const ALIAS = /^[A-Za-z][\w.-]{0,254}$/;
 
 export interface BitmapSource {
-  readonly qmp: QmpAsker;
+  readonly qmp: QmpClient;
   /** The destination's command line. */
   readonly options: readonly CommandOption[];
   readonly copied: readonly Pick<CopiedDisk, 'nodeName' | 'file'>[];
   /** The backing files of the copied disks, which the destination may not have. */
   readonly merged: readonly string[];
-  readonly remarks: RemarkList;
+  readonly warnings: WarningCollector;
 }
 
 export async function chooseBitmaps(source: BitmapSource): Promise<readonly CarriedBitmaps[]> {
-  const { qmp, options, copied, merged, remarks } = source;
+  const { qmp, options, copied, merged, warnings } = source;
   const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
-  const carried = nodes.flatMap(
+  const migratedBitmaps = nodes.flatMap(
     ({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
       const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
       const isMerged = block === undefined && merged.includes(file);
       const isCopied = isMerged || copied.some((d) => d.nodeName === node || d.file === file);
       const alias = block?.device || (isMentioned(node, options) && !isMerged ? node : '');
       const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
-        if (name === undefined || isOurs(name) || (persistent && !isCopied)) return [];
+        if (name === undefined || isDwcpName(name) || (persistent && !isCopied)) return [];
         const fits = ALIAS.test(alias) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
         if (fits && !inconsistent && !(persistent && ro)) return [name];
         const place = block === undefined ? file : `drive ${driveName(block)}`;
-        remarks.warn(
+        warnings.warn(
           `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
         );
         return [];
@@ -53,23 +53,24 @@ export async function chooseBitmaps(source: BitmapSource): Promise<readonly Carr
       return names.length === 0 ? [] : [{ node, alias, names, bits }];
     },
   );
-  const names = carried.flatMap((each) => each.names).join(', ');
-  if (carried.length > 0) remarks.expect('bitmaps', `its dirty bitmaps (${names})`, 'warn');
-  return carried;
+  const names = migratedBitmaps.flatMap((each) => each.names).join(', ');
+  if (migratedBitmaps.length > 0)
+    warnings.expect('bitmaps', `its dirty bitmaps (${names})`, 'warn');
+  return migratedBitmaps;
 }
 
 /** The destination's check. QEMU would drop all bitmaps over one unknown disk, and carry on. */
 export async function checkBitmapDisks(
-  qmp: QmpAsker,
-  carried: readonly CarriedBitmaps[],
+  qmp: QmpClient,
+  migratedBitmaps: readonly CarriedBitmaps[],
 ): Promise<void> {
-  if (carried.length === 0) return;
+  if (migratedBitmaps.length === 0) return;
   const [blocks, nodes] = await Promise.all([readBlocks(qmp), readNodes(qmp)]);
   const known = new Set([
     ...blocks.map(({ device }) => device),
     ...nodes.map((n) => n['node-name']),
   ]);
-  const lost = carried.find(({ alias }) => !known.has(alias));
+  const lost = migratedBitmaps.find(({ alias }) => !known.has(alias));
   if (lost === undefined) return;
   const what = `the destination QEMU has no block node ${lost.alias} for the dirty bitmap "${lost.names[0]}"`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {

@@ -1,6 +1,6 @@
 /** The parts of QEMU's answers about drives and block nodes that hold run-time state. */
 import { idOf } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface Block {
   /** Empty for a drive that a device made for a `-blockdev` node. */
@@ -29,11 +29,11 @@ export interface Bitmap {
   readonly inconsistent?: boolean;
 }
 
-export function readBlocks(qmp: QmpAsker): Promise<readonly Block[]> {
+export function readBlocks(qmp: QmpClient): Promise<readonly Block[]> {
   return qmp.ask('query-block');
 }
 
-export function readNodes(qmp: QmpAsker): Promise<readonly Node[]> {
+export function readNodes(qmp: QmpClient): Promise<readonly Node[]> {
   return qmp.ask('query-named-block-nodes', { flat: true });
 }
 

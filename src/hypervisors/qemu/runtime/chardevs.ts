@@ -5,8 +5,8 @@ import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
-import { childrenOf, placed } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import { childrenOf, resolveImagePath } from '../../vmm/inventory.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { readObjects } from './objects.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 
@@ -33,39 +33,40 @@ export async function withChardevs(
   vm: RunningVm,
 ): Promise<readonly CommandOption[]> {
   const chardevs = await readChardevs(vm.qmp);
-  const [typed, started] = [optionsById(options), optionsById(vm.started)];
+  const [configured, started] = [optionsById(options), optionsById(vm.started)];
   const changes = new Map<CommandOption, readonly CommandOption[]>();
   const added: CommandOption[] = [];
-  for (const [id, option] of typed) {
+  for (const [id, option] of configured) {
     if (option.name === 'chardev' && !chardevs.some((each) => each.id === id))
       changes.set(option, []);
   }
   for (const chardev of chardevs) {
     const { id, kind } = chardev;
-    const [option, origin] = [typed.get(id), started.get(id) ?? typed.get(id)];
+    const [option, origin] = [configured.get(id), started.get(id) ?? configured.get(id)];
     const port = PORT.exec(id)?.[1];
     if (origin === undefined) {
       if (port === undefined ? IMPLICIT.test(id) : DEFAULT_KINDS.has(kind)) continue;
       if (options.some(({ name }) => name === port)) continue;
       const isUsed = isMentioned(id, options);
-      if (isUsed || port !== undefined) added.push(await recreated(chardev, vm));
+      if (isUsed || port !== undefined) added.push(await recreateChardevOption(chardev, vm));
       else
-        vm.remarks.warn(`chardev ${id} (${kind}) was added while the VM ran, and is left behind`);
+        vm.warnings.warn(`chardev ${id} (${kind}) was added while the VM ran, and is left behind`);
       if (port !== undefined && !isUsed) added.push({ name: port, value: `chardev:${id}` });
     } else if (option !== undefined && hasChanged(backendOf(origin), chardev)) {
       const user = option.name === 'chardev' ? [] : [{ ...option, value: `chardev:${id}` }];
-      changes.set(option, [await recreated(chardev, vm), ...user]);
+      changes.set(option, [await recreateChardevOption(chardev, vm), ...user]);
     } else if (option !== undefined) warnOfOtherFile(id, backendOf(origin), vm);
   }
   return [...options.flatMap((option) => changes.get(option) ?? option), ...added];
 }
 
-async function readChardevs(qmp: QmpAsker): Promise<readonly Chardev[]> {
+async function readChardevs(qmp: QmpClient): Promise<readonly Chardev[]> {
   const chardevs: Chardev[] = [];
   for (const { path, type } of await childrenOf(qmp, '/chardevs')) {
     const kind = type.replace(/^chardev-/, '');
-    const asked = kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
-    const address = await asked?.catch(nullIfRefused);
+    const addressQuery =
+      kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
+    const address = await addressQuery?.catch(nullIfRefused);
     chardevs.push({ ...address, id: path.slice('/chardevs/'.length), kind });
   }
   return chardevs;
@@ -73,19 +74,19 @@ async function readChardevs(qmp: QmpAsker): Promise<readonly Chardev[]> {
 
 /** The option that creates each chardev. */
 function optionsById(options: readonly CommandOption[]): ReadonlyMap<string, CommandOption> {
-  const found = new Map<string, CommandOption>();
+  const chardevOptions = new Map<string, CommandOption>();
   const counts: Record<string, number | null> = { serial: 0, parallel: 0 };
   for (const option of options) {
     const { name, value } = option;
     if (name === 'chardev')
-      found.set(Settings.read(value ?? '', 'backend').get('id') ?? '', option);
+      chardevOptions.set(Settings.read(value ?? '', 'backend').get('id') ?? '', option);
     const index = counts[name];
     if (typeof index !== 'number') continue;
     // QEMU's releases differ in whether `none` takes a number, so the ports after it are unknown.
     counts[name] = value === 'none' ? null : index + 1;
-    if (!/^(?:chardev:|none$)/.test(value ?? '')) found.set(`${name}${index}`, option);
+    if (!/^(?:chardev:|none$)/.test(value ?? '')) chardevOptions.set(`${name}${index}`, option);
   }
-  return found;
+  return chardevOptions;
 }
 
 /** Null for a spelling that says too little to notice a change. */
@@ -114,16 +115,16 @@ function hasChanged(before: Backend | null, now: Backend): boolean {
 }
 
 /** QEMU does not tell a chardev's file, so all that can be seen is that the first one is closed. */
-function warnOfOtherFile(id: string, before: Backend | null, { pid, remarks }: RunningVm): void {
+function warnOfOtherFile(id: string, before: Backend | null, { pid, warnings }: RunningVm): void {
   const path = before?.kind === 'file' ? before.path : null;
   if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
   const links = descriptorLinks(pid);
   const file = attempt(() => realpathSync(path));
   if (links.length === 0 || !file.ok || links.includes(file.value)) return;
-  remarks.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
+  warnings.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
 }
 
-async function recreated(chardev: Chardev, vm: RunningVm): Promise<CommandOption> {
+async function recreateChardevOption(chardev: Chardev, vm: RunningVm): Promise<CommandOption> {
   const { id, kind } = chardev;
   const plain = kind === 'null' || kind === 'pty' ? {} : null;
   const settings = kind === 'socket' ? await socketSettings(chardev, vm) : plain;
@@ -138,7 +139,7 @@ async function recreated(chardev: Chardev, vm: RunningVm): Promise<CommandOption
 
 async function socketSettings(
   chardev: Chardev,
-  { qmp, folder }: RunningVm,
+  { qmp, workingDirectory }: RunningVm,
 ): Promise<object | null> {
   // QEMU does not tell whether a socket uses TLS, and it must not arrive without.
   if ((await readObjects(qmp)).some(({ type }) => type.startsWith('tls-creds-')) && !chardev.path)
@@ -148,6 +149,6 @@ async function socketSettings(
   const role = filename.includes(',server') ? { server: 'on', wait: 'off' } : {};
   const protocol = /^(?:disconnected:)?(telnet|websocket):/.exec(filename)?.[1];
   const { path, host, port } = chardev;
-  if (path) return { path: placed(path, folder), ...role };
+  if (path) return { path: resolveImagePath(path, workingDirectory), ...role };
   return port ? { host, port, ...role, ...(protocol && { [protocol]: 'on' }) } : null;
 }

@@ -2,7 +2,7 @@
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import { childrenOf } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { isMentioned, type RunningVm } from './running-vm.ts';
 
 export interface QemuObject {
@@ -12,7 +12,7 @@ export interface QemuObject {
 
 const FILTER = ['netdev', 'queue', 'status'];
 /** The objects that can be created again, with the properties that define them. */
-const DEFINED_BY: ReadonlyMap<string, readonly string[]> = new Map([
+const DEFINING_PROPERTIES: ReadonlyMap<string, readonly string[]> = new Map([
   ['iothread', []],
   ['rng-builtin', []],
   ['rng-random', ['filename']],
@@ -25,9 +25,9 @@ const DEFINED_BY: ReadonlyMap<string, readonly string[]> = new Map([
   ['filter-rewriter', [...FILTER, 'vnet_hdr_support']],
 ]);
 /** Objects that do nothing unless something else names them. */
-const PASSIVE = /^(?:secret|tls-|authz-|memory-backend-|pr-manager-|thread-context$)/;
+const PASSIVE_OBJECT_TYPES = /^(?:secret|tls-|authz-|memory-backend-|pr-manager-|thread-context$)/;
 
-export async function readObjects(qmp: QmpAsker): Promise<readonly QemuObject[]> {
+export async function readObjects(qmp: QmpClient): Promise<readonly QemuObject[]> {
   const all = await childrenOf(qmp, '/objects');
   return all.map(({ path, type }) => ({ id: path.slice('/objects/'.length), type }));
 }
@@ -37,28 +37,33 @@ export async function withObjects(
   vm: RunningVm,
 ): Promise<readonly CommandOption[]> {
   const objects = await readObjects(vm.qmp);
-  const kept = options.filter(
-    (option) => option.name !== 'object' || objects.some((object) => creates(option, object)),
+  const remainingOptions = options.filter(
+    (option) => option.name !== 'object' || objects.some((object) => createsObject(option, object)),
   );
-  const known = [...kept, ...vm.started];
-  const added = objects.filter((one) => !isImplicit(one) && !known.some((o) => creates(o, one)));
+  const known = [...remainingOptions, ...vm.started];
+  const added = objects.filter(
+    (one) => !isImplicit(one) && !known.some((o) => createsObject(o, one)),
+  );
   const filters = added.some(isFilter) ? await readFilters(vm.qmp) : new Map<string, object>();
   const order = [...filters.keys()];
-  const made: CommandOption[] = [];
+  const addedOptions: CommandOption[] = [];
   for (const object of added.sort((a, b) => order.indexOf(a.id) - order.indexOf(b.id))) {
     const { id, type } = object;
-    const isUsed = isMentioned(id, kept);
-    if (PASSIVE.test(type) && !isUsed) {
-      vm.remarks.warn(`object ${id} (${type}) was added while the VM ran, and is left behind`);
+    const isUsed = isMentioned(id, remainingOptions);
+    if (PASSIVE_OBJECT_TYPES.test(type) && !isUsed) {
+      vm.warnings.warn(`object ${id} (${type}) was added while the VM ran, and is left behind`);
       continue;
     }
     const settings = { ...(await definitionOf(vm.qmp, object)), ...filters.get(id) };
-    made.push({ name: 'object', value: JSON.stringify({ 'qom-type': type, id, ...settings }) });
+    addedOptions.push({
+      name: 'object',
+      value: JSON.stringify({ 'qom-type': type, id, ...settings }),
+    });
   }
-  return [...kept, ...made];
+  return [...remainingOptions, ...addedOptions];
 }
 
-function creates({ name, value }: CommandOption, { id, type }: QemuObject): boolean {
+function createsObject({ name, value }: CommandOption, { id, type }: QemuObject): boolean {
   if (name !== 'object') return false;
   const settings = Settings.read(value ?? '', 'qom-type');
   // dwcp itself replaces one kind of memory backend with another.
@@ -76,7 +81,7 @@ function isFilter({ type }: QemuObject): boolean {
 }
 
 /** Each network filter's place in its chain, in the order of the chains. */
-async function readFilters(qmp: QmpAsker): Promise<Map<string, object>> {
+async function readFilters(qmp: QmpClient): Promise<Map<string, object>> {
   const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info network' });
   const ids = text.split('\n').map((line) => /^ +- (\S+): type=/.exec(line)?.[1]);
   const places = new Map<string, object>();
@@ -87,12 +92,12 @@ async function readFilters(qmp: QmpAsker): Promise<Map<string, object>> {
   return places;
 }
 
-async function definitionOf(qmp: QmpAsker, object: QemuObject): Promise<object> {
+async function definitionOf(qmp: QmpClient, object: QemuObject): Promise<object> {
   const get = (property: string): Promise<unknown> =>
     qmp.ask('qom-get', { path: `/objects/${object.id}`, property });
   // A secret's data never goes onto a command line, which every user of a host can read.
   const isInFile = object.type === 'secret' && (await get('file')) && !(await get('keyid'));
-  const properties = isInFile ? ['file', 'format'] : DEFINED_BY.get(object.type);
+  const properties = isInFile ? ['file', 'format'] : DEFINING_PROPERTIES.get(object.type);
   if (properties === undefined) {
     const what = `object ${object.id} (${object.type}) was added while the VM ran, and cannot be recreated at the destination`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

@@ -1,6 +1,6 @@
 /** The port forwards of user networks, updated for `hostfwd_add` and `hostfwd_remove`. */
 import { type CommandOption, Settings } from '../../vmm/command-line.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface UserNetwork {
   /** Null if QEMU generated the name. */
@@ -14,7 +14,7 @@ const FORWARD = /^(\w*):([^:]*):(\d+)-([^:]*):(\d+)$/;
 const NETWORK_OPTIONS: ReadonlySet<string> = new Set(['netdev', 'nic', 'net']);
 
 /** In the order of their creation. Parses the human monitor's text, because QMP has no such query. */
-export async function readUserNetworks(qmp: QmpAsker): Promise<readonly UserNetwork[]> {
+export async function readUserNetworks(qmp: QmpClient): Promise<readonly UserNetwork[]> {
   const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usernet' });
   return text.split(/^(?=(?:Hub|VLAN) -?\d+ \()/m).flatMap((part) => {
     const name = /^\w+ -?\d+ \((.+)\):/.exec(part)?.[1];
@@ -30,10 +30,10 @@ export function withForwards(
   options: readonly CommandOption[],
   networks: readonly UserNetwork[],
 ): readonly CommandOption[] {
-  const nameless = networks.filter(({ id }) => id === null);
+  const unnamedNetworks = networks.filter(({ id }) => id === null);
   const isWithout = (option: CommandOption): boolean => userSettings(option)?.get('id') === null;
   // QEMU's default network has no option to which a forward could be added.
-  const isDefault = !options.some(isWithout) && (nameless[0]?.forwards.length ?? 0) > 0;
+  const isDefault = !options.some(isWithout) && (unnamedNetworks[0]?.forwards.length ?? 0) > 0;
   const all = isDefault ? [...options, ...DEFAULT_NETWORK] : options;
   // QEMU creates the networks of `-nic` before those of `-net`.
   const turns = all.filter(isWithout).sort((a, b) => b.name.localeCompare(a.name));
@@ -42,9 +42,9 @@ export function withForwards(
     if (settings === null) return option;
     const id = settings.get('id');
     const network =
-      id === null ? nameless[turns.indexOf(option)] : networks.find((n) => n.id === id);
+      id === null ? unnamedNetworks[turns.indexOf(option)] : networks.find((n) => n.id === id);
     if (network === undefined) return option;
-    const value = forwarding(option.value ?? '', network.forwards);
+    const value = valueWithForwards(option.value ?? '', network.forwards);
     return value === null ? option : { ...option, value };
   });
 }
@@ -62,27 +62,31 @@ function userSettings({ name, value }: CommandOption): Settings | null {
 }
 
 /** The option's value with exactly these forwards. Null if it has them already. */
-function forwarding(value: string, forwards: readonly string[]): string | null {
+function valueWithForwards(value: string, forwards: readonly string[]): string | null {
   const settings = Settings.read(value, 'type');
-  const typed = settings.without((key) => key !== 'hostfwd').texts();
-  const kept = typed.filter((one) => !FORWARD.test(one) || forwards.some((now) => means(one, now)));
-  const added = forwards.filter((now) => !typed.some((one) => means(one, now)));
-  if (kept.length === typed.length && added.length === 0) return null;
-  const wanted = [...kept, ...added];
+  const configured = settings.without((key) => key !== 'hostfwd').texts();
+  const unchangedForwards = configured.filter(
+    (one) => !FORWARD.test(one) || forwards.some((now) => matchesForward(one, now)),
+  );
+  const added = forwards.filter((now) => !configured.some((one) => matchesForward(one, now)));
+  if (unchangedForwards.length === configured.length && added.length === 0) return null;
+  const wantedForwards = [...unchangedForwards, ...added];
   if (value.startsWith('{'))
-    return String(settings.with({ hostfwd: wanted.map((str) => ({ str })) }));
-  return [settings.with({ hostfwd: null }), ...wanted.map((one) => `hostfwd=${one}`)].join(',');
+    return String(settings.with({ hostfwd: wantedForwards.map((str) => ({ str })) }));
+  return [settings.with({ hostfwd: null }), ...wantedForwards.map((one) => `hostfwd=${one}`)].join(
+    ',',
+  );
 }
 
 /** A typed forward may leave the protocol, the guest's address and the host's port to QEMU. */
-function means(typed: string, now: string): boolean {
-  const [, protocol, host, port, guest, to] = FORWARD.exec(typed) ?? [];
-  const found = FORWARD.exec(now) ?? [];
+function matchesForward(configured: string, now: string): boolean {
+  const [, protocol, host, port, guest, to] = FORWARD.exec(configured) ?? [];
+  const forwardMatch = FORWARD.exec(now) ?? [];
   return (
-    (protocol || 'tcp') === found[1] &&
-    (host === '0.0.0.0' ? '' : host) === found[2] &&
-    (port === '0' || port === found[3]) &&
-    (guest === '' || guest === found[4]) &&
-    to === found[5]
+    (protocol || 'tcp') === forwardMatch[1] &&
+    (host === '0.0.0.0' ? '' : host) === forwardMatch[2] &&
+    (port === '0' || port === forwardMatch[3]) &&
+    (guest === '' || guest === forwardMatch[4]) &&
+    to === forwardMatch[5]
   );
 }

@@ -2,21 +2,21 @@
  * Everything that was changed through a monitor since the VM started. What an option can express
  * goes onto the destination's command line. The rest is set there by QMP, or named.
  */
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
-import { bitmapsIn } from '../../../protocols/qemu/source/carried-bitmaps.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { parseCarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
 import type { VmDefinition } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { checkBitmapDisks, chooseBitmaps } from './bitmaps.ts';
 import { readBlocks } from './blocks.ts';
 import { withChardevs } from './chardevs.ts';
-import { adoptSettings, asToldSettings, tellSettings } from './compare.ts';
-import { nameLeftBehind } from './left-behind.ts';
+import { adoptSettings, asSourceSettings, describeSettings } from './compare.ts';
 import { withObjects } from './objects.ts';
 import { readUserNetworks, withForwards } from './port-forwards.ts';
 import type { RunningVm } from './running-vm.ts';
-import { readWatched } from './watch.ts';
+import { reportUnmigratedFeatures } from './unmigrated-features.ts';
+import { readWatchedState } from './watch.ts';
 import { withWriteCache } from './write-cache.ts';
 
 type Launch = Readonly<Record<string, unknown>>;
@@ -24,14 +24,14 @@ type Launch = Readonly<Record<string, unknown>>;
 /** `options` has the VM's devices and drives as they are now, and `typed` as they were at first. */
 export async function withRunTimeOptions(
   options: readonly CommandOption[],
-  typed: readonly CommandOption[],
+  configured: readonly CommandOption[],
   source: RunningVm,
 ): Promise<readonly CommandOption[]> {
   const [blocks, networks] = await Promise.all([
     readBlocks(source.qmp),
     readUserNetworks(source.qmp),
   ]);
-  const changed = withForwards(withWriteCache(options, typed, blocks), networks);
+  const changed = withForwards(withWriteCache(options, configured, blocks), networks);
   // Objects come first, because they may use chardevs.
   return withChardevs(await withObjects(changed, source), source);
 }
@@ -42,16 +42,16 @@ export async function describeRunTime(
   { vm, args }: { readonly vm: VmDefinition; readonly args: readonly string[] },
   copied: readonly CopiedDisk[],
 ): Promise<Launch> {
-  const { qmp, remarks } = source;
+  const { qmp, warnings } = source;
   const options = readCommandLine(args);
   const merged = vm.drives.flatMap(({ medium }) =>
     copied.some(({ file }) => file === medium?.file) ? (medium?.backingFiles ?? []) : [],
   );
   const [watched, runTime, bitmaps] = await Promise.all([
-    readWatched(qmp),
-    tellSettings(qmp, args, remarks),
-    chooseBitmaps({ qmp, options, copied, merged, remarks }),
-    nameLeftBehind(source, vm.devices, options),
+    readWatchedState(qmp),
+    describeSettings(qmp, args, warnings),
+    chooseBitmaps({ qmp, options, copied, merged, warnings }),
+    reportUnmigratedFeatures(source, vm.devices, options),
   ]);
   return { watched, runTime, bitmaps };
 }
@@ -61,12 +61,12 @@ export async function describeRunTime(
  * be a snapshot, and is asked only for the state before any change.
  */
 export async function adoptRunTime(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   launch: Launch,
-  remarks: RemarkList,
-  before: QmpAsker = qmp,
+  warnings: WarningCollector,
+  before: QmpClient = qmp,
 ): Promise<void> {
-  const told = asToldSettings(launch['runTime']);
-  if (told !== null) await adoptSettings(qmp, told, remarks, before);
-  await checkBitmapDisks(qmp, bitmapsIn(launch));
+  const sourceSettings = asSourceSettings(launch['runTime']);
+  if (sourceSettings !== null) await adoptSettings(qmp, sourceSettings, warnings, before);
+  await checkBitmapDisks(qmp, parseCarriedBitmaps(launch));
 }

@@ -1,22 +1,22 @@
 /** What the inspections of a source QEMU's run-time state have in common. */
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, folderOf } from '../../vmm/find-process.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface RunningVm {
-  readonly qmp: QmpAsker;
+  readonly qmp: QmpClient;
   readonly pid: number;
   /** The directory against which relative paths resolve. */
-  readonly folder: string;
+  readonly workingDirectory: string;
   /** The process's own command line, with the options that do not migrate. */
   readonly started: readonly CommandOption[];
-  readonly remarks: RemarkList;
+  readonly warnings: WarningCollector;
 }
 
-export function runningVm(qmp: QmpAsker, pid: number, remarks: RemarkList): RunningVm {
+export function runningVm(qmp: QmpClient, pid: number, warnings: WarningCollector): RunningVm {
   const started = readCommandLine(commandLine(pid).slice(1));
-  return { qmp, pid, folder: folderOf(pid), started, remarks };
+  return { qmp, pid, workingDirectory: workingDirectoryOf(pid), started, warnings };
 }
 
 /** Whether `name` is the whole value of a setting in any option, also within JSON. */

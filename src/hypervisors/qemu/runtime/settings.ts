@@ -5,7 +5,7 @@
 import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
 import { type DeviceDefinition, idOf } from '../../vmm/definition.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { type Block, driveName, type Node } from './blocks.ts';
 import type { QemuObject } from './objects.ts';
 
@@ -38,7 +38,7 @@ const PROPERTIES: readonly (readonly [RegExp, Readonly<Record<string, unknown>>]
 ];
 
 /** Whether the object limits or redirects the VM's I/O. */
-export function isGuard({ type }: QemuObject): boolean {
+export function isIoLimiterOrFilter({ type }: QemuObject): boolean {
   return /^(?:throttle|filter)-/.test(type);
 }
 
@@ -49,16 +49,16 @@ export function mediumSettings(blocks: readonly Block[]): readonly Setting[] {
     const of = `of drive ${driveName(block)}`;
     const target = device === '' ? { id: qdev } : { device };
     const set = (limits: unknown): QmpCommand =>
-      command('block_set_io_throttle', { ...NO_LIMITS, ...limitsIn(limits), ...target });
+      command('block_set_io_throttle', { ...NO_LIMITS, ...pickIoLimits(limits), ...target });
     return [
-      { name: `${IO_LIMIT} ${of}`, value: limitsIn(inserted), unset: {}, isVital: true, set },
+      { name: `${IO_LIMIT} ${of}`, value: pickIoLimits(inserted), unset: {}, isVital: true, set },
       { name: `detect-zeroes ${of}`, value: inserted.detect_zeroes, unset: 'off' },
       { name: `cache.no-flush ${of}`, value: inserted.cache['no-flush'], unset: false },
     ];
   });
 }
 
-function limitsIn(values: unknown): object {
+function pickIoLimits(values: unknown): object {
   const pairs = LIMITS.map((key) => [key, (values as Record<string, unknown> | null)?.[key]]);
   return Object.fromEntries(pairs.filter(([, value]) => value));
 }
@@ -79,7 +79,7 @@ export function thresholdSettings(
 }
 
 export function objectSettings(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   objects: readonly QemuObject[],
 ): Promise<readonly Setting[]> {
   const wanted = objects.flatMap((object) => {
@@ -88,7 +88,7 @@ export function objectSettings(
       types.test(type) ? Object.entries(usual) : [],
     );
     return all.map(([property, unset]) => {
-      const traits = { unset, isVital: isGuard(object) };
+      const traits = { unset, isVital: isIoLimiterOrFilter(object) };
       return { path: `/objects/${id}`, owner: `object ${id}`, property, traits };
     });
   });
@@ -97,7 +97,7 @@ export function objectSettings(
 
 /** QEMU refuses to change any other property of a device that exists, or migrates it itself. */
 export function deviceSettings(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   devices: readonly DeviceDefinition[],
 ): Promise<readonly Setting[]> {
   const wanted = devices.map(({ path, type }) => {
@@ -117,7 +117,7 @@ interface Property {
 
 /** Skips the properties that an object does not have. */
 async function readProperties(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   wanted: readonly Property[],
 ): Promise<readonly Setting[]> {
   const read = async ({ path, owner, property, traits }: Property): Promise<Setting> => ({
@@ -145,7 +145,7 @@ interface PciBus {
  * The root PCI bus, where QEMU's default devices are. What lies behind a bridge shows only once a
  * guest has numbered the buses.
  */
-export async function slotSettings(qmp: QmpAsker): Promise<readonly Setting[]> {
+export async function slotSettings(qmp: QmpClient): Promise<readonly Setting[]> {
   const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfRefused)) ?? [];
   return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
     name: `the device in PCI slot ${slot.toString(16)}.${fn}`,

@@ -4,21 +4,21 @@
  * them together.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { isOurs } from '../../../protocols/vmm/disks/bitmaps.ts';
+import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { childrenOf } from '../../vmm/inventory.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { type Block, driveName, readBlocks } from './blocks.ts';
 import { isSet } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
-import { isGuard, mediumSettings, objectSettings } from './settings.ts';
+import { isIoLimiterOrFilter, mediumSettings, objectSettings } from './settings.ts';
 
-export type Watched = Readonly<Record<string, unknown>>;
+export type WatchedState = Readonly<Record<string, unknown>>;
 
 const USER_NETWORK = 'the user network';
 
-export function readWatched(qmp: QmpAsker): Promise<Watched> {
-  return watchedWith(qmp, readBlocks(qmp), readUserNetworks(qmp));
+export function readWatchedState(qmp: QmpClient): Promise<WatchedState> {
+  return buildWatchedState(qmp, readBlocks(qmp), readUserNetworks(qmp));
 }
 
 /**
@@ -26,32 +26,32 @@ export function readWatched(qmp: QmpAsker): Promise<Watched> {
  * `blocks` is a query that the caller has sent for its own needs.
  */
 export async function changeSince(
-  before: Watched | undefined,
-  qmp: QmpAsker,
+  before: WatchedState | undefined,
+  qmp: QmpClient,
   blocks: Promise<readonly Block[]>,
 ): Promise<string | null> {
   if (before === undefined) return null;
   // A new user network reaches the guest only through a new NIC, which counts as a change itself.
   const networks = USER_NETWORK in before ? readUserNetworks(qmp) : Promise.resolve([]);
-  return changeBetween(before, await watchedWith(qmp, blocks, networks));
+  return changeBetween(before, await buildWatchedState(qmp, blocks, networks));
 }
 
-async function watchedWith(
-  qmp: QmpAsker,
-  askedBlocks: Promise<readonly Block[]>,
-  askedNetworks: Promise<readonly UserNetwork[]>,
-): Promise<Watched> {
+async function buildWatchedState(
+  qmp: QmpClient,
+  blocksQuery: Promise<readonly Block[]>,
+  networksQuery: Promise<readonly UserNetwork[]>,
+): Promise<WatchedState> {
   const [blocks, networks, objects, chardevs] = await Promise.all([
-    askedBlocks,
-    askedNetworks,
+    blocksQuery,
+    networksQuery,
     readObjects(qmp),
     childrenOf(qmp, '/chardevs'),
   ]);
-  const guards = objects.filter(isGuard);
+  const guards = objects.filter(isIoLimiterOrFilter);
   const settings = [...mediumSettings(blocks), ...(await objectSettings(qmp, guards))];
   const bitmaps = blocks.flatMap((block) =>
     (block.inserted?.['dirty-bitmaps'] ?? []).flatMap(({ name }) =>
-      name === undefined || isOurs(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],
+      name === undefined || isDwcpName(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],
     ),
   );
   return Object.fromEntries([
@@ -64,7 +64,7 @@ async function watchedWith(
   ]);
 }
 
-function changeBetween(before: Watched, now: Watched): string | null {
+function changeBetween(before: WatchedState, now: WatchedState): string | null {
   // QEMU drops a persistent bitmap at the switchover, once it has stored it in its image.
   const names = Object.keys({ ...before, ...now }).filter(
     (each) => each in now || !each.startsWith('bitmap '),

@@ -6,13 +6,13 @@ import { isMentioned } from './running-vm.ts';
 /** The drives of the `typed` options have their mode already, and QEMU migrates a guest's change. */
 export function withWriteCache(
   options: readonly CommandOption[],
-  typed: readonly CommandOption[],
+  configured: readonly CommandOption[],
   blocks: readonly Block[],
 ): readonly CommandOption[] {
   return options.map((option) => {
     const settings = Settings.read(option.value ?? '', 'file');
     const id = option.name === 'drive' ? settings.get('id') : null;
-    if (id === null || isMentioned(id, typed)) return option;
+    if (id === null || isMentioned(id, configured)) return option;
     if (blocks.find(({ device }) => device === id)?.inserted?.cache.writeback !== false)
       return option;
     return { ...option, value: String(settings.with({ 'cache.writeback': 'off' })) };

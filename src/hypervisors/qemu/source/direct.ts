@@ -22,11 +22,11 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
 import { passThrough } from '../../vmm/carrier.ts';
-import { unlessLost } from '../../vmm/direct/lost-ram.ts';
-import { type SourceParts, SourceRunner } from './runner.ts';
+import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
+import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class DirectOutgoing implements OutgoingMigration {
-  readonly #parts: SourceParts;
+  readonly #dependencies: SourceDependencies;
   readonly #ram: TrackedRam;
   readonly #rounds: PageRounds;
   readonly #devices: Carrier;
@@ -37,15 +37,15 @@ export class DirectOutgoing implements OutgoingMigration {
    * the destination's memory is all zeros, so pages that the VM never touched are not sent.
    */
   constructor(
-    parts: SourceParts & Pick<DirectOptions, 'mayNest'>,
+    dependencies: SourceDependencies & Pick<DirectOptions, 'mayNest'>,
     ram: TrackedRam,
     isPeerEmpty: boolean,
   ) {
-    const { vm, options, socketPath, isPausedByOperator, hasDisks, mayNest } = parts;
+    const { vm, options, socketPath, isPausedByOperator, hasDisks, mayNest } = dependencies;
     const { transferId, epoch, digestKey, link, profile } = options;
     const { host } = vm.memory;
     const guestName = vm.description.name;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#ram = ram;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
@@ -66,7 +66,7 @@ export class DirectOutgoing implements OutgoingMigration {
       hasDisks,
       mayNest,
     });
-    this.#runner = new SourceRunner(parts, machine, (effect) => this.#perform(effect));
+    this.#runner = new SourceRunner(dependencies, machine, (effect) => this.#perform(effect));
   }
 
   get holdKey(): Uint8Array {
@@ -78,7 +78,7 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(this.#unlessLost(done));
+    this.#rounds.round(this.#failIfRamTruncated(done));
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -91,7 +91,7 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#parts.stopNaming();
+    this.#dependencies.stopDeduplication();
     this.#runner.request({ type: 'stopAndCopy' }, done);
   }
 
@@ -109,13 +109,13 @@ export class DirectOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.detach();
-    this.#parts.vm.reclaim(done);
+    this.#dependencies.vm.reclaim(done);
   }
 
   destroySource(done: Completion<void>): void {
     this.#rounds.closeAndKill((killed) => {
       this.detach();
-      this.#parts.vm.kill(killed);
+      this.#dependencies.vm.kill(killed);
     }, done);
   }
 
@@ -131,12 +131,12 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   #perform(effect: DirectEffect): void {
-    const { process } = this.#parts.vm;
+    const { process } = this.#dependencies.vm;
     switch (effect.type) {
       case 'lastRound':
-        return this.#rounds.lastRound(this.#unlessLost(this.#runner.answer(effect.tag)));
+        return this.#rounds.lastRound(this.#failIfRamTruncated(this.#runner.answer(effect.tag)));
       case 'checkRamLeftOut':
-        return this.#ram.checkLeftOut(this.#runner.answer(effect.tag));
+        return this.#ram.checkSharedRamExcluded(this.#runner.answer(effect.tag));
       case 'throttle':
         return process.throttle(effect, this.#runner.answer(effect.tag));
       case 'liftThrottle':
@@ -146,12 +146,12 @@ export class DirectOutgoing implements OutgoingMigration {
 
   /** Waits for in-flight disk I/O: QEMU drains all disks for a transaction, even an empty one. */
   #drainDisks(done: Completion<void>): void {
-    this.#parts.vm.process.execute('transaction', { actions: [] }, (outcome) =>
+    this.#dependencies.vm.process.execute('transaction', { actions: [] }, (outcome) =>
       done(outcome.ok ? succeeded(undefined) : outcome),
     );
   }
 
-  #unlessLost(done: Completion<RoundReport>): Completion<RoundReport> {
-    return unlessLost(this.#ram.region, this.#parts.vm.description.name, done);
+  #failIfRamTruncated(done: Completion<RoundReport>): Completion<RoundReport> {
+    return failIfRamTruncated(this.#ram.region, this.#dependencies.vm.description.name, done);
   }
 }

@@ -8,13 +8,13 @@ import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { MemoryDigests, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
-  bitmapsIn,
   type CarriedBitmaps,
   carryBitmaps,
+  parseCarriedBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { ask } from '../../../protocols/vmm/dialogue.ts';
+import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { asksToWait } from '../../../protocols/vmm/settings.ts';
+import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
 import {
   awaitsSwitchover,
   chooseDataPath,
@@ -28,14 +28,14 @@ import {
   prepareDirect,
   prepareStream,
 } from '../../../protocols/vmm/source/prepare.ts';
-import { causeWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
+import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLive, refusalOfRunState, statusOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { begin, call, runSteps, type Steps } from '../../../util/steps.ts';
-import { beginTalk, talk } from '../../vmm/run-dialogue.ts';
+import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
 import { connectQemu, linkState } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
-import type { SourceParts, SourceVm } from './runner.ts';
+import type { SourceDependencies, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
 
 /**
@@ -50,7 +50,8 @@ export interface FoundSource extends FoundDataPath {
   readonly settings: MigrationSettings;
 }
 
-interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'stopNaming'> {
+interface OpenContext
+  extends Pick<SourceDependencies, 'vm' | 'options' | 'hasDisks' | 'stopDeduplication'> {
   readonly settings: MigrationSettings;
   /** QEMU can be asked to leave the time of the switchover to dwcp. */
   readonly canWait: boolean;
@@ -58,10 +59,10 @@ interface Opening extends Pick<SourceParts, 'vm' | 'options' | 'hasDisks' | 'sto
 
 export function* openOutgoing(
   vm: SourceVm,
-  found: FoundSource,
+  foundSource: FoundSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const memory = openMemory(vm, found, options);
+  const memory = openMemory(vm, foundSource, options);
   if (!hasDisks(options)) return yield* memory;
   // Check now that the VM's devices and drives are still as described to the destination. Otherwise
   // a change would be noticed only after the disk copy, which may take hours.
@@ -76,19 +77,21 @@ function hasDisks({ disks = [] }: OutgoingOptions): boolean {
 
 /** A destination that has not confirmed the bitmaps has not checked that it can take them. */
 function bitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly CarriedBitmaps[] {
-  return honoured.includes('bitmaps') ? bitmapsIn(launch) : [];
+  return honoured.includes('bitmaps') ? parseCarriedBitmaps(launch) : [];
 }
 
 function* openMemory(
   vm: SourceVm,
-  { settings, ...found }: FoundSource,
+  { settings, ...foundSource }: FoundSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
   const { mayPostcopy = false } = options;
   const { name, machine } = vm.description;
   const offer = readEndpoint(options.endpoint).memory;
-  const noMigration = beginTalk(vm.process, checkNoMigration(name));
-  const stopNaming = yield* call<() => void>((done) => vm.memory.shareKeptDisks(options, done));
+  const noMigration = startDialogueSteps(vm.process, checkNoMigration(name));
+  const stopDeduplication = yield* call<() => void>((done) =>
+    vm.memory.shareKeptDisks(options, done),
+  );
   try {
     yield* noMigration;
     const capabilities = Object.keys(settings.capabilities);
@@ -104,49 +107,54 @@ function* openMemory(
       stagingBytes: stagingBytesFor(offer, options.digestKey),
       awaitsSwitchover: awaitsSwitchover(capabilities, machine['machine'] ?? '', args),
     };
-    const choose = (setback: string | null): DataPath =>
-      chooseDataPath({ ...found, mayPostcopy, prepared: { ...known, setback } });
-    const { startOverReason: again } = options;
-    const path = choose(again === undefined ? null : `the copy started over, because ${again}`);
-    const opening = {
+    const choose = (previousFailure: string | null): DataPath =>
+      chooseDataPath({ ...foundSource, mayPostcopy, prepared: { ...known, previousFailure } });
+    const { startOverReason: restartReason } = options;
+    const path = choose(
+      restartReason === undefined ? null : `the copy started over, because ${restartReason}`,
+    );
+    const context = {
       vm,
       options,
       settings,
-      stopNaming,
+      stopDeduplication,
       hasDisks: hasDisks(options),
       canWait: known.awaitsSwitchover,
     };
     if (dedicated !== null && path.ticket !== undefined) {
-      const given = yield* connectQemu(vm.process, dedicated, path.ticket);
-      if (given.ok) return yield* openStream(opening, path, given.value);
-      const instead = choose(`no dedicated connection: ${given.error.message}`);
-      return yield* openStream(opening, instead, null);
+      const connectOutcome = yield* connectQemu(vm.process, dedicated, path.ticket);
+      if (connectOutcome.ok) return yield* openStream(context, path, connectOutcome.value);
+      const fallbackPath = choose(`no dedicated connection: ${connectOutcome.error.message}`);
+      return yield* openStream(context, fallbackPath, null);
     }
-    if (path.memory.dataPath === 'stream') return yield* openStream(opening, path, null);
-    return yield* openDirect(opening, offer.path === 'direct' && offer.isEmpty);
+    if (path.memory.dataPath === 'stream') return yield* openStream(context, path, null);
+    return yield* openDirect(context, offer.path === 'direct' && offer.isEmpty);
   } catch (error) {
-    stopNaming();
+    stopDeduplication();
     throw error;
   }
 }
 
 function* openStream(
-  opening: Opening,
+  context: OpenContext,
   path: DataPath,
   connection: DedicatedConnection | null,
 ): Steps<StreamOutgoing> {
-  const { hasDisks } = opening;
-  const { process, memory } = opening.vm;
-  const { mayThrottle = false, mayPostcopy = false, digestKey } = opening.options;
+  const { hasDisks } = context;
+  const { process, memory } = context.vm;
+  const { mayThrottle = false, mayPostcopy = false, digestKey } = context.options;
   try {
     const timesSwitchover = path.route !== 'whole';
     const features = { timesSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* talk(process, prepareStream(opening.settings, features));
-    yield* talk(process, carryBitmaps(bitmapsOf(opening.options), false));
+    yield* dialogueSteps(process, prepareStream(context.settings, features));
+    yield* dialogueSteps(process, carryBitmaps(bitmapsOf(context.options), false));
     const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
-    if (opening.options.verifies) requireComparable(digests, path);
-    const parts = yield* takeControl(opening, opening.canWait && asksToWait(features));
-    return new StreamOutgoing(parts, path, digests, connection);
+    if (context.options.verifies) requireComparable(digests, path);
+    const dependencies = yield* takeControl(
+      context,
+      context.canWait && needsSwitchoverAck(features),
+    );
+    return new StreamOutgoing(dependencies, path, digests, connection);
   } catch (error) {
     connection?.close();
     throw error;
@@ -159,22 +167,22 @@ function requireComparable({ blocks = [] }: MemoryDigests, { route, memory }: Da
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
 }
 
-function* openDirect(opening: Opening, isPeerEmpty: boolean): Steps<DirectOutgoing> {
-  const { process, memory, description } = opening.vm;
+function* openDirect(context: OpenContext, isPeerEmpty: boolean): Steps<DirectOutgoing> {
+  const { process, memory, description } = context.vm;
   // No page is tracked before the first round, so the tracker can be set up meanwhile.
   const tracking = begin<TrackedRam>((done) => memory.trackRam(done));
-  let parts: SourceParts & { readonly mayNest: boolean };
+  let dependencies: SourceDependencies & { readonly mayNest: boolean };
   try {
-    const nesting = beginTalk(process, checkNestingAtStart(description.name));
-    yield* talk(process, prepareDirect(opening.settings, opening.hasDisks));
+    const nesting = startDialogueSteps(process, checkNestingAtStart(description.name));
+    yield* dialogueSteps(process, prepareDirect(context.settings, context.hasDisks));
     const mayNest = yield* nesting;
-    yield* talk(process, carryBitmaps(bitmapsOf(opening.options), true));
-    parts = { ...(yield* takeControl(opening, false)), mayNest };
+    yield* dialogueSteps(process, carryBitmaps(bitmapsOf(context.options), true));
+    dependencies = { ...(yield* takeControl(context, false)), mayNest };
   } catch (error) {
     yield* closeUnused(tracking);
     throw error;
   }
-  return new DirectOutgoing(parts, yield* tracking, isPeerEmpty);
+  return new DirectOutgoing(dependencies, yield* tracking, isPeerEmpty);
 }
 
 function* closeUnused(tracking: Steps<TrackedRam>): Steps<void> {
@@ -192,14 +200,14 @@ function* closeUnused(tracking: Steps<TrackedRam>): Steps<void> {
  * Records whether the operator had already paused the VM, so that a restarted agent resumes only a
  * VM that the migration paused.
  */
-function* takeControl(opening: Opening, isWaiting: boolean): Steps<SourceParts> {
-  const { process, files } = opening.vm;
-  const status = statusOf(yield* talk(process, ask('query-status')));
-  const refusal = refusalOfRunState(opening.vm.description.name, status);
+function* takeControl(context: OpenContext, isWaiting: boolean): Steps<SourceDependencies> {
+  const { process, files } = context.vm;
+  const status = statusOf(yield* dialogueSteps(process, runCommand('query-status')));
+  const refusal = refusalOfRunState(context.vm.description.name, status);
   if (refusal !== null) throw refusal;
   const isPausedByOperator = !isLive(status);
-  process.notePauseCause(causeWhileMigrating(isPausedByOperator));
-  const socketPath = files.streamSocket(opening.options.transferId);
+  process.recordPauseCause(pauseCauseWhileMigrating(isPausedByOperator));
+  const socketPath = files.streamSocket(context.options.transferId);
   const waitsForPause = isWaiting && status === 'running';
-  return { ...opening, socketPath, isPausedByOperator, waitsForPause };
+  return { ...context, socketPath, isPausedByOperator, waitsForPause };
 }

@@ -29,7 +29,7 @@ export interface SourceVm {
   readonly kill: (done: Completion<void>) => void;
 }
 
-export interface SourceParts {
+export interface SourceDependencies {
   readonly vm: SourceVm;
   readonly options: OutgoingOptions;
   readonly socketPath: string;
@@ -42,7 +42,7 @@ export interface SourceParts {
    * block. Called before the VM pauses, because a hash that the destination cannot resolve would
    * add a round trip to the downtime. Idempotent.
    */
-  readonly stopNaming: () => void;
+  readonly stopDeduplication: () => void;
 }
 
 type Close = { readonly type: 'close' };
@@ -52,23 +52,23 @@ const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>
 ]);
 
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
-  readonly #parts: SourceParts;
+  readonly #dependencies: SourceDependencies;
   readonly #runner: MachineRunner<Tag, Input | Close, Effect | SourceEffect<Tag>>;
   readonly #pending = new PendingRequests();
   #isClosed = false;
 
   constructor(
-    parts: SourceParts,
+    dependencies: SourceDependencies,
     machine: Machine<
       Input | Close | ProcessInput<Tag>,
       Effect | SourceEffect<Tag> | ProcessEffect<Tag>
     >,
     performOwn: (effect: Effect) => void,
   ) {
-    const { process, clock } = parts.vm;
+    const { process, clock } = dependencies.vm;
     const perform = (effect: Effect | SourceEffect<Tag>): void =>
       isCommon<Tag>(effect) ? this.#perform(effect) : performOwn(effect);
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#runner = new MachineRunner({ machine, process, clock, perform });
     this.#runner.listen();
   }
@@ -103,24 +103,24 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });
     this.#runner.stopListening();
-    this.#parts.stopNaming();
+    this.#dependencies.stopDeduplication();
     this.#cancelPending();
   }
 
   #cancelPending(): void {
-    const { memory, description } = this.#parts.vm;
+    const { memory, description } = this.#dependencies.vm;
     this.#pending.cancel(description.name, memory.host);
   }
 
   #perform(effect: SourceEffect<Tag>): void {
-    const { vm, options } = this.#parts;
+    const { vm, options } = this.#dependencies;
     switch (effect.type) {
       case 'done':
         return this.#pending.take(effect.request)?.(effect.outcome);
       case 'fail':
         return options.onFailure(effect.error);
       case 'note':
-        return this.answer(effect.tag)(attempt(() => vm.process.notePauseCause(effect.cause)));
+        return this.answer(effect.tag)(attempt(() => vm.process.recordPauseCause(effect.cause)));
       case 'checkUnchanged':
         return vm.inspector.checkUnchanged(options.launch, this.answer(effect.tag));
     }

@@ -13,7 +13,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
-import { StartOver } from '../../../protocols/migration/errors.ts';
+import { StartOverError } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -27,13 +27,13 @@ import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { overConnection, POSTCOPY_WINDOW_BYTES, passThrough } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
 import { linkState } from './dedicated.ts';
-import { type SourceParts, SourceRunner } from './runner.ts';
+import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
-  readonly #parts: SourceParts;
+  readonly #dependencies: SourceDependencies;
   readonly #digests: MemoryDigests;
   readonly #connection: DedicatedConnection | null;
   readonly #carrier: Carrier;
@@ -41,31 +41,31 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly #runner: SourceRunner<StreamTag, StreamInput, CarrierEffect>;
 
   constructor(
-    parts: SourceParts,
+    dependencies: SourceDependencies,
     { memory, route, stagingBytes = 0 }: DataPath,
     digests: MemoryDigests,
     connection: DedicatedConnection | null,
   ) {
-    const { vm, socketPath, isPausedByOperator, waitsForPause } = parts;
+    const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
     this.memory = memory;
     this.comparesBefore = route !== 'pages';
     this.uncompared = digests.uncompared;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.#digests = digests;
     this.#connection = connection;
     this.#carrier = this.#openCarrier(route, stagingBytes);
     const rounds = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, rounds);
-    this.#runner = new SourceRunner(parts, this.#machine, (effect) => this.#perform(effect));
+    this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#runner.request({ type: 'round', nowUs: this.#parts.vm.clock.nowUs() }, done);
+    this.#runner.request({ type: 'round', nowUs: this.#dependencies.vm.clock.nowUs() }, done);
   }
 
   throttle(percent: number, done: Completion<void>): void {
-    const { vm, options } = this.#parts;
+    const { vm, options } = this.#dependencies;
     if (options.mayThrottle) return runDialogue(vm.process, throttleMigration(percent), done);
     const what =
       'cannot throttle the vCPUs of the VM: the migration was started without --throttle';
@@ -80,9 +80,9 @@ export class StreamOutgoing implements OutgoingMigration {
 
   progress(): TransferProgress {
     const { info } = this.#machine;
-    const { pageBytes } = this.#parts.vm.description;
+    const { pageBytes } = this.#dependencies.vm.description;
     const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
-    const asQemuSays = {
+    const qemuCounters = {
       zeroPages: info.zeroPages,
       duplicatePages: 0,
       deltaPages: 0,
@@ -91,7 +91,7 @@ export class StreamOutgoing implements OutgoingMigration {
       rawBytes: info.normalPages * pageBytes,
     };
     return {
-      ...(pages ?? asQemuSays),
+      ...(pages ?? qemuCounters),
       wireBytes,
       ackedBytes,
       remainingBytes: info.remainingBytes + waitingBytes,
@@ -104,8 +104,8 @@ export class StreamOutgoing implements OutgoingMigration {
    * that they have arrived: the destination confirms that with its `loaded` message.
    */
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#parts.stopNaming();
-    this.#runner.request({ type: 'stopAndCopy', nowUs: this.#parts.vm.clock.nowUs() }, done);
+    this.#dependencies.stopDeduplication();
+    this.#runner.request({ type: 'stopAndCopy', nowUs: this.#dependencies.vm.clock.nowUs() }, done);
   }
 
   fence(done: Completion<void>): void {
@@ -126,12 +126,12 @@ export class StreamOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.detach();
-    this.#parts.vm.reclaim(done);
+    this.#dependencies.vm.reclaim(done);
   }
 
   destroySource(done: Completion<void>): void {
     this.detach();
-    this.#parts.vm.kill(done);
+    this.#dependencies.vm.kill(done);
   }
 
   detach(): void {
@@ -144,25 +144,25 @@ export class StreamOutgoing implements OutgoingMigration {
   writeReturn(bytes: Uint8Array): void {
     if (this.#runner.isClosed) return;
     if (!isStartOver(bytes)) return this.#carrier.writeReturn(bytes);
-    const error = new StartOver('the destination QEMU died', 'ERR_DWCP_GUEST_FAILED');
+    const error = new StartOverError('the destination QEMU died', 'ERR_DWCP_GUEST_FAILED');
     this.#runner.send({ type: 'carrierFailed', error });
   }
 
   #openCarrier(route: StreamRoute, stagingBytes: number): Carrier {
-    const { vm, options, socketPath: listenPath } = this.#parts;
-    const later = (run: () => void): void => vm.memory.host.later(run);
-    if (this.#connection !== null) return overConnection(this.#connection, later);
+    const { vm, options, socketPath: listenPath } = this.#dependencies;
+    const defer = (run: () => void): void => vm.memory.host.later(run);
+    if (this.#connection !== null) return overConnection(this.#connection, defer);
     const { link, transferId, epoch, profile, onWritten } = options;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
-    const carried = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
+    const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (route === 'pages') {
       const { digestKey } = options;
       const ramBlocks = this.#digests.blocks;
-      return vm.memory.openPageCarrier({ ...carried, ramBlocks, stagingBytes }, digestKey);
+      return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, stagingBytes }, digestKey);
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
-    return passThrough({ ...carried, ...window }, later);
+    return passThrough({ ...carrierOptions, ...window }, defer);
   }
 
   #perform(effect: CarrierEffect): void {
@@ -171,15 +171,15 @@ export class StreamOutgoing implements OutgoingMigration {
       case 'setReading':
         return carrier.setReading(effect.isReading);
       case 'drain':
-        return carrier.whenCarried(() => this.#runner.send({ type: 'carried' }));
+        return carrier.whenDelivered(() => this.#runner.send({ type: 'carried' }));
       case 'measure': {
         const { waitingBytes } = carrier.counters();
-        const nowUs = this.#parts.vm.clock.nowUs();
+        const nowUs = this.#dependencies.vm.clock.nowUs();
         return this.#runner.send({ type: 'measured', measurement: { nowUs, waitingBytes } });
       }
       case 'checkLink': {
         const sent = this.#connection?.counters();
-        const link = linkState(this.#parts.options);
+        const link = linkState(this.#dependencies.options);
         return this.#runner.send({ type: 'linkChecked', link, sent });
       }
     }

@@ -6,24 +6,30 @@ import {
   checkFiles,
   checkImage,
   checkPath,
-  headOf,
   type PathPolicy,
+  readFileHead,
 } from '../../vmm/allowed-paths.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { readDiskTerms } from '../../vmm/disk-terms.ts';
-import { namedFilesIn } from '../../vmm/disks/contents/named-files.ts';
+import { readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { parseNamedFiles } from '../../vmm/disks/contents/named-files.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
 import { withImages } from '../disks/placed-images.ts';
 import { type NamedPath, namedPaths, plainPath } from '../host-files/named-paths.ts';
-import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorPaths } from '../monitors.ts';
 import type { QemuHost } from './destination.ts';
 
 type Host = Pick<QemuHost, 'dataDir' | 'qemu'>;
 
 const KEY = 'qemu.allow.paths';
-const HARMLESS = ['/dev/null', '/dev/zero', '/dev/random', '/dev/urandom', RUN_DIRECTORY];
+const ALWAYS_ALLOWED_PATHS = [
+  '/dev/null',
+  '/dev/zero',
+  '/dev/random',
+  '/dev/urandom',
+  RUN_DIRECTORY,
+];
 const FIRMWARE = ['/usr/share', '/usr/lib/ipxe'];
 /** In a directory QEMU creates a file of its own. A file below one could be another VM's RAM. */
 const RAM_DIRECTORY = /^\/dev\/(?:shm|hugepages)\/?$/;
@@ -41,7 +47,7 @@ export function checkDefinedFiles(host: Host, vm: string, args: readonly string[
 export function checkArrivingFiles(host: Host, description: GuestDescription): void {
   if (!host.qemu.allow?.paths) return;
   const { name: vm, launch } = description;
-  const { copied, shared } = readDiskTerms(description);
+  const { copied, shared } = readDiskParameters(description);
   // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
   const images = copied.map(({ file, format, target }) => ({
     sourceFile: file,
@@ -51,22 +57,28 @@ export function checkArrivingFiles(host: Host, description: GuestDescription): v
     limitBytes: null,
     backingFiles: [],
   }));
-  const terms = readDestinationTerms(images.length === 0 ? launch : withImages(launch, images));
-  const directory = existsSync(terms.folder) ? terms.folder : process.cwd();
+  const parameters = readDestinationParameters(
+    images.length === 0 ? launch : withImages(launch, images),
+  );
+  const directory = existsSync(parameters.workingDirectory)
+    ? parameters.workingDirectory
+    : process.cwd();
   const written = [
     ...[...images, ...shared].map(({ file }) => file),
-    ...monitorPaths(terms.monitors),
-    ...[terms.pidFile, terms.tpm?.statePath, terms.confinement.root].flatMap((path) => path ?? []),
+    ...monitorPaths(parameters.monitors),
+    ...[parameters.pidFile, parameters.tpm?.statePath, parameters.confinement.root].flatMap(
+      (path) => path ?? [],
+    ),
   ];
   // These are compared with the source's, and used in place of a copy.
   const read = [
-    ...namedFilesIn(launch),
+    ...parseNamedFiles(launch),
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
   ].filter(({ file }) => existsSync(file));
   checkFiles(vm, () =>
     checkAll(host, vm, directory, [
-      ...namedPaths(terms.args, directory),
+      ...namedPaths(parameters.args, directory),
       ...written.map(plainPath),
       ...read.map(({ file }) => ({ ...plainPath(file), isReadOnly: true })),
     ]),
@@ -81,7 +93,7 @@ function checkAll(
 ): void {
   const writable = [
     ...(qemu.allow?.paths ?? []),
-    ...HARMLESS,
+    ...ALWAYS_ALLOWED_PATHS,
     new ImageRecords(dataDir).directoryOf(vm),
   ];
   const ownFirmware = readCommandLine(qemu.args).flatMap(
@@ -114,6 +126,6 @@ function checkOne({ name, use, drivers }: NamedPath, directory: string, policy: 
   checkPath(path, policy);
   // A raw image starts with whatever its guest wrote there.
   if (drivers.includes('raw') && !drivers.includes('qcow2')) return;
-  if (LINKING_HEADER.test(Buffer.from(headOf(path)).toString('latin1'))) throw uncheckable();
+  if (LINKING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1'))) throw uncheckable();
   checkImage(path, policy, true);
 }

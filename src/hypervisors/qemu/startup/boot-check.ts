@@ -9,7 +9,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, Settings, writeCommandLine } from '../../vmm/command-line.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { admitAccount } from '../confinement/admission.ts';
-import { confinementIn } from '../confinement/confinement.ts';
+import { resolveConfinement } from '../confinement/confinement.ts';
 import { checkOwners } from '../disks/confined-images.ts';
 import { refuseStaleArguments } from '../disks/images/stale.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
@@ -20,8 +20,8 @@ import type { QemuHost } from './destination.ts';
 import { checkDirectories } from './host-needs.ts';
 import { filesToBoot } from './needed-files.ts';
 
-const TRIAL_WITHIN_MS = 10_000;
-const COMPLAINT_MAX = 500;
+const TRIAL_TIMEOUT_MS = 10_000;
+const ERROR_TEXT_LENGTH_MAX = 500;
 const QUIT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
 
 /** Throws what a start would fail with. Changes nothing. */
@@ -35,7 +35,7 @@ export async function checkBoot(
   checkDefinedFiles(host, vm, args);
   await requireNeeds(filesToBoot(args), 'start');
   refuseStaleArguments(dataDir, vm, args);
-  const confinement = await confinementIn(vm, args);
+  const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
   if (confinement.account !== null) await checkOwners(vm, confinement.account, args);
   checkDirectories(vm, { args, confinement }, qemu.allow);
@@ -74,19 +74,19 @@ async function tryProcessor(qemu: QemuBinary, args: readonly string[]): Promise<
     ...accelerators.flatMap((name) => ['-accel', name.replaceAll(',', ',,')]),
     ...['-S', '-nodefaults', '-display', 'none', '-qmp', 'stdio'],
   ];
-  const limits = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_WITHIN_MS };
-  const complaint = await new Promise<string>((resolve) => {
+  const limits = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_TIMEOUT_MS };
+  const errorText = await new Promise<string>((resolve) => {
     const child = execFile(qemu.binary, trial, limits, (error, _, stderr) =>
       resolve(error?.code === 1 ? stderr.trim() : ''),
     );
     child.stdin?.on('error', () => {}).write(QUIT);
   });
   // Other complaints, such as one about firmware, may be due to the options that were left out.
-  if (!/cpu|kvm|accel|features/i.test(complaint.split('\n').at(-1)?.replace(/^\S+/, '') ?? ''))
+  if (!/cpu|kvm|accel|features/i.test(errorText.split('\n').at(-1)?.replace(/^\S+/, '') ?? ''))
     return;
   throw new DwcpError(
     'ERR_DWCP_INCOMPATIBLE',
-    `the VM's CPU is not available (${complaint.slice(-COMPLAINT_MAX)})`,
+    `the VM's CPU is not available (${errorText.slice(-ERROR_TEXT_LENGTH_MAX)})`,
     {
       hint: 'Choose an accelerator and a CPU model that this host has. See: dwcp doctor',
     },

@@ -11,13 +11,13 @@ import { Settings } from '../../vmm/command-line.ts';
 import { ACCOUNT_PROGRAM, type Account, idsOf, nameOf } from '../../vmm/host/account.ts';
 import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
 import type { Confinement } from '../confinement/confinement.ts';
-import { openedOnce } from '../disks/confined-images.ts';
+import { withoutImageReopening } from '../disks/confined-images.ts';
 
 export interface ConfinedStart {
   readonly qemu: QemuBinary;
   readonly args: readonly string[];
   readonly runDirectory: string;
-  readonly folder: string;
+  readonly workingDirectory: string;
   readonly descriptors: readonly number[];
   /** Its account is the one that `admitAccount` returned. */
   readonly confinement: Confinement;
@@ -29,26 +29,41 @@ export interface ConfinedStart {
 
 /** Makes QEMU open `/dev/userfaultfd` while it is still root. It keeps that descriptor. */
 const EARLY_USERFAULTFD = ['-global', 'migration.x-postcopy-ram=on'];
-const HELP_WITHIN_MS = 20_000;
+const HELP_TIMEOUT_MS = 20_000;
 const helpTexts = new Map<string, string>();
 
 /** As `launchQemu`. After a rejection, the caller must kill what runs for the run directory. */
 export async function launchConfined(start: ConfinedStart): Promise<RunningQemu> {
-  const { qemu, args, runDirectory, folder, descriptors, confinement, onProgress } = start;
+  const { qemu, args, runDirectory, workingDirectory, descriptors, confinement, onProgress } =
+    start;
   const { account, root } = confinement;
   const sandbox = sandboxArguments(confinement);
   if (account === null && root === null) {
-    return launchQemu(qemu, [...args, ...sandbox], runDirectory, folder, descriptors, onProgress);
+    return launchQemu(
+      qemu,
+      [...args, ...sandbox],
+      runDirectory,
+      workingDirectory,
+      descriptors,
+      onProgress,
+    );
   }
   const all = [
-    ...openedOnce(args, start.images),
+    ...withoutImageReopening(args, start.images),
     ...(start.mayPostcopy ? EARLY_USERFAULTFD : []),
     ...sandbox,
-    ...dropArguments(confinement, await helpOf(qemu)),
+    ...privilegeDropArguments(confinement, await helpOf(qemu)),
   ];
-  const program = account === null ? qemu : inGroups(qemu, account);
-  const started = await launchQemu(program, all, runDirectory, folder, descriptors, onProgress);
-  if (account !== null) checkDropped(started.process.pid, account);
+  const program = account === null ? qemu : withSupplementaryGroups(qemu, account);
+  const started = await launchQemu(
+    program,
+    all,
+    runDirectory,
+    workingDirectory,
+    descriptors,
+    onProgress,
+  );
+  if (account !== null) checkPrivilegesDropped(started.process.pid, account);
   return started;
 }
 
@@ -67,7 +82,10 @@ function sandboxArguments({ account, deniesResourceControl }: Confinement): read
 }
 
 /** `-run-with` replaced `-chroot` in QEMU 9.0 and `-runas` in 10.0. `help` lists the options. */
-export function dropArguments({ account, root }: Confinement, help: string): readonly string[] {
+export function privilegeDropArguments(
+  { account, root }: Confinement,
+  help: string,
+): readonly string[] {
   const spelled = (former: string, key: string, value: string): readonly string[] =>
     help.includes(`\n${former} `)
       ? [former, value]
@@ -82,9 +100,9 @@ export function dropArguments({ account, root }: Confinement, help: string): rea
 
 /** Empty if QEMU cannot run. Its start then says why. */
 async function helpOf({ binary, env }: QemuBinary): Promise<string> {
-  const known = helpTexts.get(binary);
-  if (known !== undefined) return known;
-  const options = { env: { ...process.env, ...env }, timeout: HELP_WITHIN_MS };
+  const cachedHelpText = helpTexts.get(binary);
+  if (cachedHelpText !== undefined) return cachedHelpText;
+  const options = { env: { ...process.env, ...env }, timeout: HELP_TIMEOUT_MS };
   const text = await new Promise<string>((resolve) => {
     execFile(binary, ['-help'], options, (error, stdout) => resolve(error === null ? stdout : ''));
   });
@@ -93,12 +111,12 @@ async function helpOf({ binary, env }: QemuBinary): Promise<string> {
   return text;
 }
 
-function inGroups(qemu: QemuBinary, { groups }: Account): QemuBinary {
+function withSupplementaryGroups(qemu: QemuBinary, { groups }: Account): QemuBinary {
   const args = ['exec', groups.map(({ id }) => id).join(), qemu.binary, ...qemu.args];
   return { ...qemu, binary: ACCOUNT_PROGRAM, args };
 }
 
-function checkDropped(pid: number, { user, group }: Account): void {
+function checkPrivilegesDropped(pid: number, { user, group }: Account): void {
   const ids = idsOf(pid);
   if (ids === null || (ids.uid === user.id && ids.gid === group.id)) return;
   const what = `QEMU runs as user ${ids.uid} and group ${ids.gid}, instead of ${nameOf(user)} and ${nameOf(group)}`;

@@ -6,11 +6,11 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { MemoryHost } from '../../free-memory.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnOfOtherFirmware } from '../../vmm/disks/contents/same-files.ts';
-import { folderOf } from '../../vmm/find-process.ts';
+import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { readDefinition, readDrives } from '../../vmm/inventory.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
@@ -21,20 +21,25 @@ import { maskingArguments, refuseLesserCpu, refuseOtherCpu } from '../cpu/same-c
 import type { OwnRam } from '../direct/own-ram.ts';
 import { writtenImages } from '../disks/confined-images.ts';
 import { refuseStaleDestination } from '../disks/images/stale.ts';
-import { continued } from '../host-files/created-files.ts';
+import { withAppendingOutputs } from '../host-files/created-files.ts';
 import {
   checkDefinition,
   checkMachine,
-  type DestinationTerms,
-} from '../launch/destination-terms.ts';
+  type DestinationParameters,
+} from '../launch/destination-parameters.ts';
 import { monitorArguments } from '../monitors.ts';
-import type { Inheritance } from '../network/vm-networks.ts';
+import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { adoptRunTime } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
-import { asTrial, handOverMonitors, launchWithNeeds, type PlaceableFiles } from './host-needs.ts';
-import { killAll, type ManagedQemu, manage } from './managed.ts';
+import {
+  asTrial,
+  chownMonitorSockets,
+  launchWithNeeds,
+  type PlaceableFiles,
+} from './host-needs.ts';
+import { killAll, type ManagedQemu, manageQemu } from './managed.ts';
 import { filesAtCutover } from './needed-files.ts';
 
 export interface QemuHost extends MemoryHost {
@@ -44,12 +49,12 @@ export interface QemuHost extends MemoryHost {
   readonly network?: QemuSettings['network'];
 }
 
-export interface DestinationParts extends QemuHost {
+export interface DestinationDependencies extends QemuHost {
   readonly runDirectory: string;
   readonly description: GuestDescription;
-  readonly terms: DestinationTerms;
+  readonly parameters: DestinationParameters;
   readonly ram: OwnRam;
-  readonly remarks: RemarkList;
+  readonly warnings: WarningCollector;
   readonly files: PlaceableFiles;
   readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
@@ -62,17 +67,17 @@ export interface DestinationParts extends QemuHost {
  * caller must kill it with `killAll`.
  */
 export class DestinationQemu {
-  readonly #parts: DestinationParts;
+  readonly #dependencies: DestinationDependencies;
   /**
    * Arguments that hide the CPU features that this host has and the source lacks. A replacement
    * QEMU reuses them.
    */
-  #masks: readonly string[] = [];
+  #cpuMaskArgs: readonly string[] = [];
   #networks: VmNetworks | null = null;
   #drives: readonly DriveDefinition[] = [];
 
-  constructor(parts: DestinationParts) {
-    this.#parts = parts;
+  constructor(dependencies: DestinationDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** The drives of the QEMU that `start` returned. Empty if the source did not describe its own. */
@@ -82,37 +87,42 @@ export class DestinationQemu {
 
   /** Rejects with `ERR_DWCP_INCOMPATIBLE` when the started QEMU differs from the source's VM. */
   async start(): Promise<ManagedQemu> {
-    const { dataDir, description, terms, runDirectory } = this.#parts;
+    const { dataDir, description, parameters, runDirectory } = this.#dependencies;
     const { name } = description;
     const managed = await this.#launch();
     const { guest, snapshot } = managed;
     const { pid } = guest.reference;
     refuseStaleDestination(dataDir, pid);
     const [found, blocks, cpu] = await Promise.all([
-      terms.vm === null ? null : readDefinition(snapshot, folderOf(pid)),
+      parameters.vm === null ? null : readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),
       guest.cpu(),
-      warnOfOtherFirmware(description.launch, this.#parts.remarks),
+      warnOfOtherFirmware(description.launch, this.#dependencies.warnings),
     ]);
-    if (terms.vm === null || found === null) checkMachine(description, guest.description);
+    if (parameters.vm === null || found === null) checkMachine(description, guest.description);
     else {
-      checkDefinition(name, terms.vm, found);
+      checkDefinition(name, parameters.vm, found);
       this.#drives = found.drives;
     }
-    if (terms.cpu !== null && cpu !== null) refuseLesserCpu(name, terms.cpu, cpu);
-    checkRamBlocks(name, terms.ramBlocks, blocks);
-    await adoptRunTime(await guest.qmp(), description.launch, this.#parts.remarks, snapshot);
-    if (terms.cpu === null || cpu === null) return managed;
-    if (this.#masks.length > 0) {
-      refuseOtherCpu(name, terms.cpu, cpu);
+    if (parameters.cpu !== null && cpu !== null) refuseLesserCpu(name, parameters.cpu, cpu);
+    checkRamBlocks(name, parameters.ramBlocks, blocks);
+    await adoptRunTime(
+      await guest.qmp(),
+      description.launch,
+      this.#dependencies.warnings,
+      snapshot,
+    );
+    if (parameters.cpu === null || cpu === null) return managed;
+    if (this.#cpuMaskArgs.length > 0) {
+      refuseOtherCpu(name, parameters.cpu, cpu);
       return managed;
     }
     // Only a running QEMU shows which CPU features the guest would get on this host. If some must
     // be hidden to match the source, restart QEMU with arguments that hide them.
-    this.#masks = maskingArguments(terms.args, terms.cpu, cpu);
-    if (this.#masks.length === 0) return managed;
+    this.#cpuMaskArgs = maskingArguments(parameters.args, parameters.cpu, cpu);
+    if (this.#cpuMaskArgs.length === 0) return managed;
     guest.detach();
-    await killAll(runDirectory, this.#parts.onProgress);
+    await killAll(runDirectory, this.#dependencies.onProgress);
     return this.start();
   }
 
@@ -124,7 +134,7 @@ export class DestinationQemu {
   /** Rejects if the waiting QEMU has lost a file or a network since `start`. */
   async recheck(guest: RealQemuGuest): Promise<void> {
     const { pid } = guest.reference;
-    const drives = await readDrives(await guest.qmp(), folderOf(pid));
+    const drives = await readDrives(await guest.qmp(), workingDirectoryOf(pid));
     await requireNeeds(
       [...filesAtCutover(drives, pid), ...(this.#networks?.needs ?? [])],
       'cutover',
@@ -138,62 +148,63 @@ export class DestinationQemu {
 
   /** A dry run's check of the TPM and the consoles. Returns the arguments that QEMU would get. */
   async tryWithoutQemu(): Promise<readonly string[]> {
-    const { description, terms, remarks } = this.#parts;
-    const args = await this.#withTpm(terms.args);
-    return withConsoles({ vm: description.name, args, remarks }, async (placed) => placed);
+    const { description, parameters, warnings } = this.#dependencies;
+    const args = await this.#withTpm(parameters.args);
+    return withConsoles({ vm: description.name, args, warnings }, async (placed) => placed);
   }
 
   #withTpm(args: readonly string[]): Promise<readonly string[]> {
-    const { description, terms, qemu, runDirectory, isTrial = false } = this.#parts;
+    const { description, parameters, qemu, runDirectory, isTrial = false } = this.#dependencies;
     const vm = description.name;
     return withArrivingTpm({
       vm,
       args,
       runDirectory,
-      account: () => admitAccount(vm, terms.confinement, qemu.allow),
-      terms: terms.tpm,
-      folder: terms.folder,
+      account: () => admitAccount(vm, parameters.confinement, qemu.allow),
+      parameters: parameters.tpm,
+      workingDirectory: parameters.workingDirectory,
       allowed: qemu.allow,
       isTrial,
-      remarks: this.#parts.remarks,
+      warnings: this.#dependencies.warnings,
     });
   }
 
   async #launch(): Promise<ManagedQemu> {
-    const { qemu, directUnderKvm, runDirectory, description, terms, ram, files } = this.#parts;
-    const { args, folder, monitors, sharedDisks } = terms;
+    const { qemu, directUnderKvm, runDirectory, description, parameters, ram, files } =
+      this.#dependencies;
+    const { args, workingDirectory, monitors, sharedDisks } = parameters;
     const waiting = ['-S', '-incoming', 'defer'];
-    const all = [...ram.args, ...this.#masks, ...monitorArguments(monitors), ...waiting];
+    const all = [...ram.args, ...this.#cpuMaskArgs, ...monitorArguments(monitors), ...waiting];
     const withTpm = await this.#withTpm(all);
     const networks = new VmNetworks({
-      ...this.#parts,
+      ...this.#dependencies,
       vm: description.name,
-      attachments: terms.taps,
+      attachments: parameters.taps,
     });
     this.#networks = networks;
-    const launch = (given: Inheritance): Promise<RunningQemu> => {
+    const launch = (inheritance: ArgsAndDescriptors): Promise<RunningQemu> => {
       const start = {
-        ...terms,
+        ...parameters,
         vm: description.name,
         qemu,
-        args: continued(given.args, folder),
+        args: withAppendingOutputs(inheritance.args, workingDirectory),
         runDirectory,
-        descriptors: given.descriptors,
-        images: writtenImages(terms.vm?.drives ?? []),
-        mayPostcopy: this.#parts.mayPostcopy,
+        descriptors: inheritance.descriptors,
+        images: writtenImages(parameters.vm?.drives ?? []),
+        mayPostcopy: this.#dependencies.mayPostcopy,
         laterFiles: files.laterFiles,
-        onProgress: this.#parts.onProgress,
-        remarks: this.#parts.remarks,
+        onProgress: this.#dependencies.onProgress,
+        warnings: this.#dependencies.warnings,
       };
-      return launchWithNeeds(this.#parts.isTrial ? asTrial(start) : start);
+      return launchWithNeeds(this.#dependencies.isTrial ? asTrial(start) : start);
     };
-    const consoles = { vm: description.name, args: withTpm, remarks: this.#parts.remarks };
+    const consoles = { vm: description.name, args: withTpm, warnings: this.#dependencies.warnings };
     const started = await withConsoles(consoles, (placed) =>
       networks.launch({ args: placed, descriptors: ram.descriptors }, launch),
     );
-    if (!this.#parts.isTrial) handOverMonitors(terms, runDirectory);
+    if (!this.#dependencies.isTrial) chownMonitorSockets(parameters, runDirectory);
     const declared = { name: description.name, sharedDisks, runDirectory, args, monitors };
-    const managed = await manage({
+    const managed = await manageQemu({
       ...declared,
       pidFile: files.pidFile,
       directUnderKvm,
@@ -201,8 +212,8 @@ export class DestinationQemu {
       ...started,
     });
     const { process } = managed.guest;
-    process.notePauseCause('stopped');
-    networks.arriveWith(process);
+    process.recordPauseCause('stopped');
+    networks.connectOnceLoaded(process);
     return managed;
   }
 }

@@ -3,23 +3,23 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { Remarks } from '../../../ports/warnings.ts';
-import { readRemarks } from '../../../protocols/migration/remarks.ts';
-import { promised } from '../../../util/promised.ts';
-import { lacksMemory } from '../../free-memory.ts';
-import { ownTurn } from '../../own-turn.ts';
-import { isAlive, pollUntil } from '../../process-fence.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
+import { readWarnings } from '../../../protocols/migration/warnings.ts';
+import { toPromise } from '../../../util/promised.ts';
+import { memoryShortageError } from '../../free-memory.ts';
+import { awaitOwnLoopTurn } from '../../own-turn.ts';
+import { isAlive, pollUntil } from '../../process-control.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireNeeds } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { canBeTried } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
-import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { checkArrivingFiles } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
 import { killAll } from './managed.ts';
-import { filesToArrive } from './needed-files.ts';
+import { filesNeededOnArrival } from './needed-files.ts';
 import { RealSlot } from './slot.ts';
 import { withTrialImages } from './trial-images.ts';
 
@@ -34,36 +34,42 @@ export async function checkDestination(
   description: GuestDescription,
   mayPostcopy: boolean,
   reserved: readonly Target[] = [],
-): Promise<Remarks | null> {
-  await ownTurn();
+): Promise<MigrationWarnings | null> {
+  await awaitOwnLoopTurn();
   checkArrivingFiles(host, description);
-  const { args } = readDestinationTerms(description.launch);
-  const refusal = lacksMemory(description.name, ramParts(args, null), host);
+  const { args } = readDestinationParameters(description.launch);
+  const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
-  await requireNeeds(filesToArrive(description), 'check');
+  await requireNeeds(filesNeededOnArrival(description), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reserved);
   const runDirectory = makeRunDirectory(host.dataDir);
   let opened: RealSlot | null = null;
   try {
-    const terms = readDestinationTerms(await withTrialImages(host, description, runDirectory));
+    const parameters = readDestinationParameters(
+      await withTrialImages(host, description, runDirectory),
+    );
     const slot = new RealSlot({
       host,
       description,
-      terms,
+      parameters,
       runDirectory,
       former: null,
       mayPostcopy,
       isTrial: true,
     });
     opened = slot;
-    if (!canBeTried(terms.args)) return await slot.checkWithoutQemu();
-    const wishes = { isDirectOffered: slot.isDirectOffered, mayPostcopy, hasDigestKey: true };
-    const { guest } = await promised<WaitingQemu>((done) =>
-      startDestination({ slot, wishes }, done),
+    if (!canBeTried(parameters.args)) return await slot.checkWithoutQemu();
+    const dataPathOptions = {
+      isDirectOffered: slot.isDirectOffered,
+      mayPostcopy,
+      hasDigestKey: true,
+    };
+    const { guest } = await toPromise<WaitingQemu>((done) =>
+      startDestination({ slot, dataPathOptions }, done),
     );
     if (guest.process.storage.hasCephClient()) await quit(guest.process);
     guest.detach();
-    return diskSpace === null ? slot.remarks : { ...readRemarks(slot.remarks), diskSpace };
+    return diskSpace === null ? slot.remarks : { ...readWarnings(slot.remarks), diskSpace };
   } finally {
     opened?.close();
     await killAll(runDirectory);
@@ -74,7 +80,7 @@ export async function checkDestination(
 /** Ceph would wait for a killed client in the switchover of the migration that follows. */
 function quit(qemu: QemuProcess): Promise<unknown> {
   qemu.execute('quit', {}, () => {});
-  const gone = { holds: () => !isAlive(qemu.reference), isPossible: () => true };
-  const limit = { timeoutMs: QUIT_TIMEOUT_MS, complaint: 'QEMU did not quit' };
-  return new Promise((resolve) => pollUntil(gone, limit, resolve));
+  const exitCondition = { holds: () => !isAlive(qemu.reference), isPossible: () => true };
+  const limit = { timeoutMs: QUIT_TIMEOUT_MS, timeoutMessage: 'QEMU did not quit' };
+  return new Promise((resolve) => pollUntil(exitCondition, limit, resolve));
 }

@@ -5,7 +5,7 @@
 import { existsSync, statSync } from 'node:fs';
 import { dirname, isAbsolute, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { type Account, nameOf } from '../../vmm/host/account.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
@@ -15,23 +15,23 @@ import { createdFiles } from '../host-files/created-files.ts';
 import {
   canProvide,
   checkDirectory,
-  handOver,
+  chownToVmUser,
   isAllowed,
   makeSearchable,
   provideDirectory,
   type SourcePermissions,
 } from '../host-files/directories.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
-import type { DestinationTerms } from '../launch/destination-terms.ts';
+import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorPaths, monitorSockets } from '../monitors.ts';
 import { type ConfinedStart, launchConfined } from './confined-start.ts';
 
-export interface NeedyStart extends ConfinedStart {
+export interface StartWithNeeds extends ConfinedStart {
   readonly vm: string;
   readonly permissions: SourcePermissions;
   /** The files that the agent creates once the VM has arrived. */
   readonly laterFiles: readonly string[];
-  readonly remarks?: RemarkList;
+  readonly warnings?: WarningCollector;
 }
 
 export interface PlaceableFiles {
@@ -46,19 +46,19 @@ export interface PlaceableFiles {
  */
 export function placeableFiles(
   vm: string,
-  terms: DestinationTerms,
+  parameters: DestinationParameters,
   allowed: QemuAllowed | undefined,
-  remarks: RemarkList,
+  warnings: WarningCollector,
 ): PlaceableFiles {
-  checkDirectories(vm, terms, allowed);
+  checkDirectories(vm, parameters, allowed);
   const keep = (file: string, isPlaceable: boolean): boolean => {
-    if (!isPlaceable) remarks.warn(`${file} is not created: it is outside qemu.allow.directories`);
+    if (!isPlaceable) warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
     return isPlaceable;
   };
-  const monitors = monitorPaths(terms.monitors).filter((file) =>
+  const monitors = monitorPaths(parameters.monitors).filter((file) =>
     keep(file, canProvide(dirname(file), allowed)),
   );
-  const pidFile = terms.pidFile === null ? null : resolve(terms.pidFile);
+  const pidFile = parameters.pidFile === null ? null : resolve(parameters.pidFile);
   if (pidFile !== null && keep(pidFile, isAllowed(pidFile, allowed))) {
     return { pidFile, laterFiles: [...monitors, pidFile] };
   }
@@ -70,11 +70,11 @@ export async function admit(
   vm: string,
   confinement: Confinement,
   allowed: QemuAllowed | undefined,
-  remarks: RemarkList | undefined,
+  warnings: WarningCollector | undefined,
 ): Promise<Account | null> {
   const account = await admitAccount(vm, confinement, allowed);
   if (account !== null && confinement.deniesElevation) {
-    remarks?.warn(
+    warnings?.warn(
       `the destination's sandbox lacks elevateprivileges=deny, which would keep QEMU from dropping to user ${nameOf(account.user)}; after that, QEMU has no privilege and can gain none`,
     );
   }
@@ -82,12 +82,12 @@ export async function admit(
 }
 
 /** As `launchConfined`, once this host has admitted the VM and created its directories. */
-export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
-  const { vm, qemu, args, folder, confinement, permissions, laterFiles } = start;
-  const account = await admit(vm, confinement, qemu.allow, start.remarks);
+export async function launchWithNeeds(start: StartWithNeeds): Promise<RunningQemu> {
+  const { vm, qemu, args, workingDirectory, confinement, permissions, laterFiles } = start;
+  const account = await admit(vm, confinement, qemu.allow, start.warnings);
   checkDirectories(vm, start, qemu.allow);
   const owners = { permissions, account };
-  const files = createdFiles(args).map((file) => resolve(folder, file));
+  const files = createdFiles(args).map((file) => resolve(workingDirectory, file));
   const directories = [...files, ...laterFiles].map((file) => dirname(resolve(file)));
   if (confinement.root !== null) directories.push(resolve(confinement.root));
   for (const directory of directories) {
@@ -98,33 +98,33 @@ export async function launchWithNeeds(start: NeedyStart): Promise<RunningQemu> {
   const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
   for (const file of fresh) {
     const isUsers = statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;
-    if (isUsers || isAllowed(file, qemu.allow)) handOver(file, owners);
+    if (isUsers || isAllowed(file, qemu.allow)) chownToVmUser(file, owners);
   }
   return started;
 }
 
 /** Lets the VM's user reach those monitors that were theirs at the source. */
-export function handOverMonitors(terms: DestinationTerms, runDirectory: string): void {
+export function chownMonitorSockets(parameters: DestinationParameters, runDirectory: string): void {
   const {
     permissions,
     confinement: { account },
-  } = terms;
+  } = parameters;
   if (account === null || process.geteuid?.() !== 0) return;
-  for (const [path, socket] of monitorSockets(terms.monitors, runDirectory)) {
+  for (const [path, socket] of monitorSockets(parameters.monitors, runDirectory)) {
     if (permissions[path]?.uid !== account.user.id) continue;
     const above = [runDirectory, dirname(runDirectory), dataDirectoryOf(runDirectory)];
     for (const directory of above) makeSearchable(directory);
-    handOver(socket, { permissions, account }, path);
+    chownToVmUser(socket, { permissions, account }, path);
   }
 }
 
 /** The same start for a dry run, which creates nothing outside its run directory. */
-export function asTrial(start: NeedyStart): NeedyStart {
-  const { vm, args, folder, confinement, runDirectory } = start;
+export function asTrial(start: StartWithNeeds): StartWithNeeds {
+  const { vm, args, workingDirectory, confinement, runDirectory } = start;
   const root = confinement.root === null ? null : runDirectory;
   return {
     ...start,
-    args: trialArguments(vm, args, folder),
+    args: trialArguments(vm, args, workingDirectory),
     confinement: { ...confinement, root },
     laterFiles: [],
   };

@@ -9,11 +9,11 @@ import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports
 import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { lacksMemory } from '../../free-memory.ts';
-import { isAlive, kill } from '../../process-fence.ts';
+import { memoryShortageError } from '../../free-memory.ts';
+import { isAlive, kill } from '../../process-control.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
-import { readDestinationTerms } from '../launch/destination-terms.ts';
+import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { QemuRecords } from '../run-directory.ts';
 import type { QemuHost } from './destination.ts';
@@ -62,17 +62,19 @@ export class RealLauncher implements QemuLauncher {
     const { description, mayPostcopy = false, onProgress } = options;
     const former = options.former?.reference ?? null;
     const host = this.#host;
-    const terms = readDestinationTerms(description.launch);
+    const parameters = readDestinationParameters(description.launch);
     // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
-      former === null ? lacksMemory(description.name, ramParts(terms.args, null), host) : null;
+      former === null
+        ? memoryShortageError(description.name, ramParts(parameters.args, null), host)
+        : null;
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {
       return new RealSlot({
         host,
         description,
-        terms,
+        parameters,
         runDirectory,
         former,
         mayPostcopy,

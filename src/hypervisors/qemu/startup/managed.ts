@@ -7,20 +7,20 @@ import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
-import { promised } from '../../../util/promised.ts';
-import { identifyProcess, kill, type ProcessIdentity } from '../../process-fence.ts';
+import { toPromise } from '../../../util/promised.ts';
+import { identifyProcess, kill, type ProcessIdentity } from '../../process-control.ts';
 import { longPath } from '../../short-path.ts';
 import { processesWith } from '../../vmm/find-process.ts';
-import { endedBy, openQmp, qmpArgument } from '../../vmm/launch.ts';
-import type { QmpAsker } from '../../vmm/qmp.ts';
+import { earlyExitError, openQmp, qmpArgument } from '../../vmm/launch.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
 import { snapshotOf } from '../../vmm/qmp-snapshot.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { RunRecords } from '../run-directory.ts';
-import { endOwnSwtpm, noteSwtpm } from '../tpm/record.ts';
+import { endOwnSwtpm, recordSwtpm } from '../tpm/record.ts';
 
-export interface Managed {
+export interface ManageOptions {
   readonly qemu: QemuBinary;
   readonly name: string;
   readonly runDirectory: string;
@@ -36,15 +36,15 @@ export interface Managed {
 export interface ManagedQemu {
   readonly guest: RealQemuGuest;
   /** Repeats QEMU's first answers, for a caller that inspects it further before anything changes. */
-  readonly snapshot: QmpAsker;
+  readonly snapshot: QmpClient;
 }
 
 /** Connects to QEMU and writes the VM's record, because a restarted agent cannot query a frozen QEMU. */
-export async function manage(managed: Managed): Promise<ManagedQemu> {
-  const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = managed;
+export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
+  const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = options;
   const listener = { onEvent: () => {}, onClose: () => {} };
   const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {
-    throw (await endedBy(process, runDirectory)) ?? error;
+    throw (await earlyExitError(process, runDirectory)) ?? error;
   });
   const snapshot = snapshotOf(qmp);
   const { memoryBytes, machine } = await describeMachine(snapshot).catch((error: unknown) => {
@@ -59,19 +59,19 @@ export async function manage(managed: Managed): Promise<ManagedQemu> {
     sharedDisks,
     monitors,
     restoresSettings: true,
-    pidFile: managed.pidFile,
+    pidFile: options.pidFile,
   };
-  noteSwtpm(runDirectory, process.pid, args);
+  recordSwtpm(runDirectory, process.pid, args);
   const run = new RunRecords(runDirectory);
   run.writeGuest(record);
-  run.notePauseCause('own');
+  run.recordPauseCause('own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
-  const { directUnderKvm, qemu } = managed;
+  const { directUnderKvm, qemu } = options;
   const guest = new RealQemuGuest({ reference, record, runDirectory, qmp, directUnderKvm, qemu });
   // Read the VM's required CPU features now, because a placement plan may need them before the VM's
   // state is first polled.
   await guest.cpu(snapshot).catch(() => null);
-  await promised<void>((done) => guest.lookAtNeeds(done));
+  await toPromise<void>((done) => guest.refreshNeeds(done));
   return { guest, snapshot };
 }
 
@@ -92,8 +92,10 @@ function namesOf(runDirectory: string): readonly string[] {
 
 /** Kills every process started for this run directory, and returns their number. */
 export async function killAll(runDirectory: string, onProgress?: OnProgress): Promise<number> {
-  const found = processesOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
-  await Promise.all(found.map((each) => promised<void>((done) => kill(each, done, onProgress))));
+  const processIdentities = processesOf(runDirectory).flatMap((pid) => identifyProcess(pid) ?? []);
+  await Promise.all(
+    processIdentities.map((each) => toPromise<void>((done) => kill(each, done, onProgress))),
+  );
   await endOwnSwtpm(runDirectory);
-  return found.length;
+  return processIdentities.length;
 }

@@ -4,23 +4,23 @@ import type { FileNeed } from '../../../ports/vmm/needs.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, readCommandLine, Settings } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
-import { readDiskTerms } from '../../vmm/disk-terms.ts';
-import { filesOf, isFirmware, lostFilesIn } from '../../vmm/disks/contents/lost-files.ts';
-import { folderOf } from '../../vmm/find-process.ts';
+import { readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { filesOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
 const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'bios'];
 
 export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
-  return readCommandLine(args).flatMap(filesIn);
+  return readCommandLine(args).flatMap(fileNeedsOf);
 }
 
 /** Leaves out what is copied, and what the source has lost, for which there is better advice. */
-export function filesToArrive(description: GuestDescription): readonly FileNeed[] {
+export function filesNeededOnArrival(description: GuestDescription): readonly FileNeed[] {
   const { launch } = description;
-  const copied = readDiskTerms(description).copied.map(({ file }) => imageFile(file));
-  const others = [...copied, ...lostFilesIn(launch)];
+  const copied = readDiskParameters(description).copied.map(({ file }) => imageFile(file));
+  const others = [...copied, ...parseLostFiles(launch)];
   const drives = asDefinition(launch['vm'])?.drives ?? [];
   return drives
     .flatMap((drive) => need(useOf(drive), drive.medium && imageFile(drive.medium.file)))
@@ -34,7 +34,9 @@ export function filesAtCutover(
 ): readonly FileNeed[] {
   const needs = drives.flatMap((drive) => {
     if (drive.medium === null || isFirmware(drive)) return [];
-    return filesOf(drive.medium, folderOf(pid)).flatMap((file) => need(useOf(drive), file));
+    return filesOf(drive.medium, workingDirectoryOf(pid)).flatMap((file) =>
+      need(useOf(drive), file),
+    );
   });
   return needs.map((each) => ({ ...each, openIn: pid }));
 }
@@ -44,7 +46,7 @@ function useOf(drive: DriveDefinition): FileNeed['use'] {
   return drive.medium?.isReadOnly ? 'disc' : 'disk';
 }
 
-function filesIn(option: CommandOption): readonly FileNeed[] {
+function fileNeedsOf(option: CommandOption): readonly FileNeed[] {
   const { name, value } = option;
   // A multiboot kernel's -initrd lists modules with their arguments.
   if (BOOT_OPTIONS.includes(name)) return /[ ,]/.test(value ?? '') ? [] : need('file', value);

@@ -15,11 +15,11 @@ import type { StorageOffer } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
-import type { Remarks } from '../../../ports/warnings.ts';
-import { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
+import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { complete, promised } from '../../../util/promised.ts';
+import { complete, toPromise } from '../../../util/promised.ts';
 import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
@@ -28,19 +28,22 @@ import { filesOfDrives, offerDisks } from '../../vmm/disks/references.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { removeRunDirectory } from '../../vmm/run-directory.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
-import { checkLeftAlone, mayFillEarly, onlyAllocates } from '../direct/early-ram.ts';
+import { checkRamUntouched, mayFillEarly, onlyAllocates } from '../direct/early-ram.ts';
 import { OwnRam } from '../direct/own-ram.ts';
-import { keptFiles } from '../disks/kept-files.ts';
+import { uncopiedFiles } from '../disks/uncopied-files.ts';
 import { trialArguments } from '../host-files/trial-options.ts';
-import { type DestinationTerms, HONOURED_TERMS } from '../launch/destination-terms.ts';
+import {
+  type DestinationParameters,
+  HONOURED_EXPECTATIONS,
+} from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
 import { admit, placeableFiles } from './host-needs.ts';
 import { killAll } from './managed.ts';
 
-export interface SlotParts {
+export interface SlotDependencies {
   readonly host: QemuHost;
   readonly description: GuestDescription;
-  readonly terms: DestinationTerms;
+  readonly parameters: DestinationParameters;
   readonly runDirectory: string;
   readonly former: GuestReference | null;
   readonly mayPostcopy: boolean;
@@ -53,56 +56,61 @@ export class RealSlot implements DestinationSlot {
   readonly keepsRam: boolean;
   readonly mayFillEarly: boolean;
   readonly hasFormerRam: boolean;
-  readonly #parts: SlotParts;
+  readonly #dependencies: SlotDependencies;
   readonly #ram: OwnRam;
-  readonly #remarks = new RemarkList();
+  readonly #warnings = new WarningCollector();
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
-  #current: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
+  #currentQemu: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
   #offer: StorageOffer | null = null;
   #isMapped = false;
 
-  constructor(parts: SlotParts) {
-    const { host, terms, former } = parts;
+  constructor(dependencies: SlotDependencies) {
+    const { host, parameters, former } = dependencies;
     const { directUnderKvm } = host;
-    const files = placeableFiles(parts.description.name, terms, host.qemu.allow, this.#remarks);
-    const ram = new OwnRam(terms.args, { isDestination: true, directUnderKvm, former });
-    this.#parts = parts;
+    const files = placeableFiles(
+      dependencies.description.name,
+      parameters,
+      host.qemu.allow,
+      this.#warnings,
+    );
+    const ram = new OwnRam(parameters.args, { isDestination: true, directUnderKvm, former });
+    this.#dependencies = dependencies;
     this.#ram = ram;
     this.#destination = new DestinationQemu({
       ...host,
-      ...parts,
+      ...dependencies,
       ram,
       files,
-      remarks: this.#remarks,
+      warnings: this.#warnings,
     });
-    this.#remarks.honour(parts.description.launch, HONOURED_TERMS);
-    this.isDirectOffered = terms.isDirectOffered;
+    this.#warnings.honour(dependencies.description.launch, HONOURED_EXPECTATIONS);
+    this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRam = ram.isKept;
-    this.mayFillEarly = mayFillEarly(terms, ram.files);
+    this.mayFillEarly = mayFillEarly(parameters, ram.files);
     this.hasFormerRam = ram.isTakenOver;
   }
 
-  get remarks(): Remarks | null {
-    return this.#remarks.forReply;
+  get remarks(): MigrationWarnings | null {
+    return this.#warnings.replyFields;
   }
 
   launch(done: Completion<LaunchedQemu>): void {
-    const { terms, runDirectory } = this.#parts;
+    const { parameters, runDirectory } = this.#dependencies;
     complete(async () => {
       // Reserve the VM's memory while QEMU starts. Once the process exists, the host's free memory
       // calculation counts it, and the reservation is released.
-      const release = reserveMemory(smallPagesBytes(ramParts(terms.args, null)));
+      const release = reserveMemory(smallPagesBytes(ramParts(parameters.args, null)));
       const { guest, snapshot } = await this.#destination.start().finally(release);
       const { pid } = guest.reference;
       const [ram] = await Promise.all([
         findRam(snapshot, pid),
-        promised<unknown>((saved) => guest.settings.begin(terms.settings, saved)),
+        toPromise<unknown>((saved) => guest.settings.begin(parameters.settings, saved)),
       ]);
       const files = 'files' in ram ? ram.files : [];
-      if (this.#isMapped && this.#current === null)
-        await checkLeftAlone(pid, files, this.#ram.files);
-      this.#current = { pid, files };
+      if (this.#isMapped && this.#currentQemu === null)
+        await checkRamUntouched(pid, files, this.#ram.files);
+      this.#currentQemu = { pid, files };
       this.#allowDisks();
       return {
         guest,
@@ -117,11 +125,15 @@ export class RealSlot implements DestinationSlot {
   }
 
   /** The dry run of a VM whose QEMU would disturb a server by starting. */
-  async checkWithoutQemu(): Promise<Remarks | null> {
-    const { host, description, terms } = this.#parts;
-    await admit(description.name, terms.confinement, host.qemu.allow, this.#remarks);
-    trialArguments(description.name, await this.#destination.tryWithoutQemu(), terms.folder);
-    this.#remarks.warn(
+  async checkWithoutQemu(): Promise<MigrationWarnings | null> {
+    const { host, description, parameters } = this.#dependencies;
+    await admit(description.name, parameters.confinement, host.qemu.allow, this.#warnings);
+    trialArguments(
+      description.name,
+      await this.#destination.tryWithoutQemu(),
+      parameters.workingDirectory,
+    );
+    this.#warnings.warn(
       'devices, networks and the CPU were not checked, because QEMU would take a device or connect to its server, such as virtiofsd',
     );
     return this.remarks;
@@ -129,7 +141,8 @@ export class RealSlot implements DestinationSlot {
 
   killAll(done: Completion<void>): void {
     complete(
-      async () => void (await killAll(this.#parts.runDirectory, this.#parts.onProgress)),
+      async () =>
+        void (await killAll(this.#dependencies.runDirectory, this.#dependencies.onProgress)),
       done,
     );
   }
@@ -138,9 +151,9 @@ export class RealSlot implements DestinationSlot {
     const isNew = this.keepsRam && !this.hasFormerRam && !this.#isMapped;
     this.#isMapped = true;
     return {
-      ...destinationRam(this.#current?.files ?? this.#ram.files),
+      ...destinationRam(this.#currentQemu?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isTouchedBy(this.#qemu().pid, this.#qemu().files, page),
-      isUnwritten: isNew && onlyAllocates(this.#parts.terms),
+      isUnwritten: isNew && onlyAllocates(this.#dependencies.parameters),
     };
   }
 
@@ -149,8 +162,8 @@ export class RealSlot implements DestinationSlot {
   }
 
   offerKeptDisks(options: IncomingOptions): KeptDisksOffer {
-    this.#offer = offerDisks(options, keptFiles(options.description));
-    if (this.#current !== null) this.#allowDisks();
+    this.#offer = offerDisks(options, uncopiedFiles(options.description));
+    if (this.#currentQemu !== null) this.#allowDisks();
     return this.#offer;
   }
 
@@ -160,7 +173,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   openDigests(key: DigestKey): RamDigests {
-    const { memoryBytes } = this.#parts.description;
+    const { memoryBytes } = this.#dependencies.description;
     return openRamDigests({ pid: this.#qemu().pid, memoryBytes }, key);
   }
 
@@ -169,7 +182,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   destroy(done: Completion<void>): void {
-    const { runDirectory } = this.#parts;
+    const { runDirectory } = this.#dependencies;
     this.close();
     complete(async () => {
       await killAll(runDirectory);
@@ -178,7 +191,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   #qemu(): { readonly pid: number; readonly files: readonly RamFile[] } {
-    assert(this.#current !== null, 'the destination QEMU was launched');
-    return this.#current;
+    assert(this.#currentQemu !== null, 'the destination QEMU was launched');
+    return this.#currentQemu;
   }
 }

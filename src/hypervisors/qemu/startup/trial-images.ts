@@ -7,7 +7,7 @@ import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
-import { readDiskTerms } from '../../vmm/disk-terms.ts';
+import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server.ts';
 import { withImages } from '../disks/placed-images.ts';
 
@@ -19,14 +19,14 @@ import { withImages } from '../disks/placed-images.ts';
 export async function withTrialImages(
   host: ImageHost,
   description: GuestDescription,
-  folder: string,
+  directory: string,
 ): Promise<GuestDescription['launch']> {
-  const { copied } = readDiskTerms(description);
+  const { copied } = readDiskParameters(description);
   if (copied.length === 0) return description.launch;
   const images = await Promise.allSettled(
     copied.map(async (disk, index): Promise<PlacedImage> => {
       const { format, sizeBytes } = disk;
-      const file = join(folder, `trial-${index}.${format}`);
+      const file = join(directory, `trial-${index}.${format}`);
       writeFileSync(file, '', { mode: 0o600 });
       if (format === 'raw') truncateSync(file, sizeBytes);
       else {
@@ -39,9 +39,9 @@ export async function withTrialImages(
   );
   // Throw a failure only now that every image creation has finished, so that no helper QEMU is left
   // running.
-  const made = images.map((image) => {
+  const trialImages = images.map((image) => {
     if (image.status === 'rejected') throw image.reason;
     return image.value;
   });
-  return withImages(description.launch, made);
+  return withImages(description.launch, trialImages);
 }

@@ -2,77 +2,80 @@
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
-import type { RemarkList } from '../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { checkDirectory, provideDirectory } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsAt } from './find-swtpm.ts';
+import type { TpmParameters } from './parameters.ts';
 import { stateOf } from './record.ts';
 import { startSwtpm, swtpmBinary, type TpmClient } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
-import type { TpmTerms } from './terms.ts';
 
 export interface TpmArrival extends TpmClient {
   /** Null if the source could not inspect its emulator, or runs an older release. */
-  readonly terms: TpmTerms | null;
+  readonly parameters: TpmParameters | null;
   /** The directory against which relative paths resolve. */
-  readonly folder: string;
+  readonly workingDirectory: string;
   readonly allowed: QemuAllowed | undefined;
   /** A dry run, which changes nothing on this host. */
   readonly isTrial: boolean;
-  readonly remarks: RemarkList;
+  readonly warnings: WarningCollector;
 }
 
 /** Returns the arguments with which QEMU reaches its TPM. */
 export async function withArrivingTpm(arrival: TpmArrival): Promise<readonly string[]> {
-  const { vm, args, terms, isTrial } = arrival;
+  const { vm, args, parameters, isTrial } = arrival;
   refusePassthroughTpm(vm, args);
-  const named = tpmSocketOf(args);
-  if (named === null) return args;
-  const socket = resolve(arrival.folder, named);
-  const source = stateOf(terms);
-  const isShared = terms?.identity != null && source?.identity === terms.identity;
+  const tpmSocket = tpmSocketOf(args);
+  if (tpmSocket === null) return args;
+  const socket = resolve(arrival.workingDirectory, tpmSocket);
+  const source = stateOf(parameters);
+  const isShared = parameters?.identity != null && source?.identity === parameters.identity;
   const listeners = swtpmsAt(socket);
-  const waiting = listeners.find((swtpm) => canReceive(swtpm, terms, isShared));
+  const waiting = listeners.find((swtpm) => canReceive(swtpm, parameters, isShared));
   if (waiting !== undefined) {
-    checkWaiting(vm, socket, waiting, terms);
-    return isTrial ? withStandIn(arrival, waiting) : args;
+    checkWaitingSwtpm(vm, socket, waiting, parameters);
+    return isTrial ? withBlankTpm(arrival, waiting) : args;
   }
   // Some other emulator waits, or one that this agent may not inspect.
   if (listeners.length === 0 && isListening(socket)) {
-    return isTrial ? withStandIn(arrival, null) : args;
+    return isTrial ? withBlankTpm(arrival, null) : args;
   }
-  if (terms === null || source === null || terms.keys.length > 0) {
-    throw needsWaiting(vm, socket, terms, isShared);
+  if (parameters === null || source === null || parameters.keys.length > 0) {
+    throw waitingSwtpmRequiredError(vm, socket, parameters, isShared);
   }
   const binary = swtpmBinary(vm);
   const { directory, version } = source;
   checkDirectory(vm, directory, arrival.allowed);
   checkWritable(vm, directory);
-  if (!isShared) checkVacant(vm, directory, arrival.remarks);
-  if (isTrial) return withStandIn(arrival, null);
+  if (!isShared) checkVacant(vm, directory, arrival.warnings);
+  if (isTrial) return withBlankTpm(arrival, null);
   const account = await arrival.account();
   const hasMadeDirectory = !existsSync(directory);
-  provideDirectory(directory, { permissions: terms.permissions, account });
+  provideDirectory(directory, { permissions: parameters.permissions, account });
   const state = TpmState.create(directory, version);
   return startSwtpm({ ...arrival, account, binary, state, isShared, hasMadeDirectory });
 }
 
 /** A swtpm on the source's own directory would fail on its lock, or overwrite its state. */
-function canReceive(swtpm: Swtpm, terms: TpmTerms | null, isShared: boolean): boolean {
+function canReceive(swtpm: Swtpm, parameters: TpmParameters | null, isShared: boolean): boolean {
   if (swtpm.hasClient) return false;
-  if (!isShared || stateOf(swtpm)?.directory !== stateOf(terms)?.directory) return true;
-  return swtpm.handsOverLock && terms?.handsOverLock === true;
+  if (!isShared || stateOf(swtpm)?.directory !== stateOf(parameters)?.directory) return true;
+  return swtpm.handsOverLock && parameters?.handsOverLock === true;
 }
 
 /** A dry run uses a blank TPM in its run directory, and so touches no swtpm and no state. */
-async function withStandIn(arrival: TpmArrival, waiting: Swtpm | null): Promise<readonly string[]> {
-  const { vm, terms, runDirectory } = arrival;
+async function withBlankTpm(
+  arrival: TpmArrival,
+  waiting: Swtpm | null,
+): Promise<readonly string[]> {
+  const { vm, parameters, runDirectory } = arrival;
   const account = await arrival.account();
   const binary = (waiting && trustedBinaryOf(waiting)) ?? swtpmBinary(vm);
-  const state = TpmState.create(runDirectory, (terms ?? waiting)?.version ?? '2.0');
+  const state = TpmState.create(runDirectory, (parameters ?? waiting)?.version ?? '2.0');
   return startSwtpm({ ...arrival, account, binary, state });
 }
 
@@ -83,30 +86,36 @@ function trustedBinaryOf(swtpm: Swtpm): string | null {
   return owner.ok && [0, process.geteuid?.()].includes(owner.value) ? binary : null;
 }
 
-function checkWaiting(vm: string, socket: string, waiting: Swtpm, terms: TpmTerms | null): void {
-  if (terms === null) return;
+function checkWaitingSwtpm(
+  vm: string,
+  socket: string,
+  waiting: Swtpm,
+  parameters: TpmParameters | null,
+): void {
+  if (parameters === null) return;
   const refuse = (difference: string): never => {
     const what = `the swtpm that waits at ${socket} for "${vm}" ${difference}`;
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
       hint: "Start it with the options of the source's swtpm.",
     });
   };
-  if (waiting.version !== terms.version) {
-    refuse(`is a TPM ${waiting.version}, and the VM has a TPM ${terms.version}`);
+  if (waiting.version !== parameters.version) {
+    refuse(`is a TPM ${waiting.version}, and the VM has a TPM ${parameters.version}`);
   }
-  const lacking = terms.keys.find((key) => !waiting.keys.includes(key));
-  if (lacking !== undefined) refuse(`has no --${lacking}, and the VM's TPM state is encrypted`);
+  const missingKey = parameters.keys.find((key) => !waiting.keys.includes(key));
+  if (missingKey !== undefined)
+    refuse(`has no --${missingKey}, and the VM's TPM state is encrypted`);
 }
 
-function needsWaiting(
+function waitingSwtpmRequiredError(
   vm: string,
   socket: string,
-  terms: TpmTerms | null,
+  parameters: TpmParameters | null,
   isShared: boolean,
 ): DwcpError {
-  const [key] = terms?.keys ?? [];
+  const [key] = parameters?.keys ?? [];
   let why = 'the source did not say which emulator it has';
-  if (terms !== null) why = 'its state is not in a directory';
+  if (parameters !== null) why = 'its state is not in a directory';
   if (key !== undefined) why = `its state is encrypted (swtpm --${key}), and dwcp carries no keys`;
   const state = isShared ? ', but with another state directory' : '';
   return new DwcpError('ERR_DWCP_UNSUPPORTED', `cannot provide the TPM of "${vm}": ${why}`, {
@@ -123,14 +132,14 @@ function checkWritable(vm: string, directory: string): void {
 }
 
 /** The same path on this host may hold the TPM of another VM. */
-function checkVacant(vm: string, directory: string, remarks: RemarkList): void {
+function checkVacant(vm: string, directory: string, warnings: WarningCollector): void {
   const state = TpmState.current(directory, TPM_VERSIONS);
   const user = allSwtpms().find(
     (swtpm) => swtpm.hasClient && stateOf(swtpm)?.directory === directory,
   );
   const owner = state === null || state.isLeftBehind ? null : state.vm;
   if (state?.vm === null && !state.isLeftBehind) {
-    remarks.warn(
+    warnings.warn(
       `${directory} at the destination holds a TPM state that dwcp does not know; that of "${vm}" takes its place, and the old one is kept beside it`,
     );
   }

@@ -2,7 +2,7 @@
 import { constants, copyFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { isThere } from '../../failed-reads.ts';
+import { pathExists } from '../../failed-reads.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsAt } from './find-swtpm.ts';
@@ -26,9 +26,9 @@ export function checkTpmBoot(
   args: readonly string[],
   mayCreate: boolean,
 ): TpmBoot | null {
-  const named = tpmSocketOf(args);
-  if (named === null) return null;
-  const socket = resolve(named);
+  const tpmSocket = tpmSocketOf(args);
+  if (tpmSocket === null) return null;
+  const socket = resolve(tpmSocket);
   const listeners = swtpmsAt(socket);
   const waiting = listeners.find(({ hasClient }) => !hasClient);
   if (waiting !== undefined) {
@@ -39,7 +39,7 @@ export function checkTpmBoot(
   if (listeners.length === 0 && isListening(socket)) return null;
   const directory = dirname(socket);
   const current = TpmState.current(directory, TPM_VERSIONS);
-  if (current === null && !(mayCreate && isThere(directory))) {
+  if (current === null && !(mayCreate && pathExists(directory))) {
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${directory} has no TPM state for "${vm}"`, {
       hint: "Mount its storage, or start the VM on the host that has it. For a new, blank TPM, create that directory and define the VM with it as a --shared-disk or --local-disk; add --disks-are-current if it replaces the VM's TPM.",
     });

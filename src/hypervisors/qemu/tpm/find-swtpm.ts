@@ -6,14 +6,14 @@ import { realpathSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../../util/steps.ts';
-import { type ProcessIdentity, readStartTicks } from '../../process-fence.ts';
+import { type ProcessIdentity, readStartTicks } from '../../process-control.ts';
 import { Settings } from '../../vmm/command-line.ts';
 import {
   allPids,
-  certainTextOf,
   commandLine,
   descriptorLinks,
   linkOf,
+  textOrThrow,
 } from '../../vmm/find-process.ts';
 import type { TpmVersion } from './state.ts';
 
@@ -43,7 +43,7 @@ export const INHERITED_DIRECTORY = '/proc/self/fd/3';
 const CONNECTED = '03';
 
 export function allSwtpms(): readonly Swtpm[] {
-  const pids = allPids().filter((pid) => certainTextOf(`/proc/${pid}/comm`).startsWith('swtpm'));
+  const pids = allPids().filter((pid) => textOrThrow(`/proc/${pid}/comm`).startsWith('swtpm'));
   const table = namedSockets();
   return pids.flatMap((pid) => {
     const links = descriptorLinks(pid);
@@ -51,11 +51,10 @@ export function allSwtpms(): readonly Swtpm[] {
     const own = table.filter(({ link }) => links.includes(link));
     const startTicks = readStartTicks(pid);
     if (own.length === 0 || startTicks === null) return [];
-    const folder = linkOf(`/proc/${pid}/cwd`);
+    const workingDirectory = linkOf(`/proc/${pid}/cwd`);
     const variable = (name: string): string | null =>
-      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(certainTextOf(`/proc/${pid}/environ`))?.[1] ??
-      null;
-    const settings = readSwtpmArguments(commandLine(pid), folder, variable('TPM_PATH'));
+      new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(textOrThrow(`/proc/${pid}/environ`))?.[1] ?? null;
+    const settings = readSwtpmArguments(commandLine(pid), workingDirectory, variable('TPM_PATH'));
     const isInherited = settings.statePath === INHERITED_DIRECTORY;
     return {
       ...settings,
@@ -63,7 +62,9 @@ export function allSwtpms(): readonly Swtpm[] {
       process: { pid, startTicks },
       // A daemon has left the directory in which it bound its socket.
       sockets: own.flatMap(({ name }) =>
-        [folder, variable('PWD') ?? folder].map((from) => realPath(resolve(from, name))),
+        [workingDirectory, variable('PWD') ?? workingDirectory].map((from) =>
+          realPath(resolve(from, name)),
+        ),
       ),
       hasClient: own.some(({ state }) => state === CONNECTED),
     };
@@ -77,7 +78,7 @@ export function swtpmsAt(socket: string): readonly Swtpm[] {
 
 export function readSwtpmArguments(
   args: readonly string[],
-  folder: string,
+  workingDirectory: string,
   defaultPath: string | null,
 ): SwtpmSettings {
   const options = { tpmstate: { type: 'string' } } as const;
@@ -87,7 +88,7 @@ export function readSwtpmArguments(
   const path = uri === null ? (state.get('dir') ?? defaultPath) : /^dir:\/\/(.+)/.exec(uri)?.[1];
   return {
     version: 'tpm2' in values ? '2.0' : '1.2',
-    statePath: path ? resolve(folder, path) : null,
+    statePath: path ? resolve(workingDirectory, path) : null,
     keys: KEY_OPTIONS.filter((key) => key in values),
     handsOverLock: 'migration' in values,
   };
@@ -95,7 +96,7 @@ export function readSwtpmArguments(
 
 function namedSockets(): readonly { name: string; state: string; link: string }[] {
   // Read twice, because the kernel may skip a line if another socket closes during a read.
-  const lines = `${certainTextOf('/proc/net/unix')}${certainTextOf('/proc/net/unix')}`.split('\n');
+  const lines = `${textOrThrow('/proc/net/unix')}${textOrThrow('/proc/net/unix')}`.split('\n');
   return [...new Set(lines)].flatMap((line) => {
     const [, , , , , state = '', inode, ...name] = line.trim().split(/\s+/);
     return name.length === 0 ? [] : [{ name: name.join(' '), state, link: `socket:[${inode}]` }];

@@ -4,11 +4,11 @@ import { realpathSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
-import { isThere } from '../../failed-reads.ts';
+import { pathExists } from '../../failed-reads.ts';
 import { HOST_RECORDS, versionOf } from '../../host-records.ts';
-import { kill, type ProcessIdentity } from '../../process-fence.ts';
+import { kill, type ProcessIdentity } from '../../process-control.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
-import { commandLine, folderOf } from '../../vmm/find-process.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, KEY_OPTIONS, type Swtpm, type SwtpmSettings, swtpmsAt } from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
@@ -41,10 +41,10 @@ const RECORD = 'tpm.json';
  * Throws if that fails too.
  */
 export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | null {
-  const read = examine(runDirectory);
+  const read = readRecordOutcome(runDirectory);
   if (read.type !== 'unreadable') return read.type === 'present' ? read.value : null;
   const socket = tpmSocketOf(commandLine(pid).slice(1));
-  const swtpm = socket === null ? null : servingAt(socket, pid);
+  const swtpm = socket === null ? null : findServingSwtpm(socket, pid);
   if (swtpm === null) throw read.error;
   return swtpm;
 }
@@ -53,13 +53,15 @@ export function tpmRecordVersion(runDirectory: string): string {
   return versionOf(join(runDirectory, RECORD));
 }
 
-function examine(runDirectory: string): RecordRead<TpmRecord> {
+function readRecordOutcome(runDirectory: string): RecordRead<TpmRecord> {
   const path = join(runDirectory, RECORD);
   return readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
 }
 
-function servingAt(socket: string, pid: number): Swtpm | null {
-  const serving = swtpmsAt(resolve(folderOf(pid), socket)).filter(({ hasClient }) => hasClient);
+function findServingSwtpm(socket: string, pid: number): Swtpm | null {
+  const serving = swtpmsAt(resolve(workingDirectoryOf(pid), socket)).filter(
+    ({ hasClient }) => hasClient,
+  );
   return serving.length === 1 ? (serving[0] ?? null) : null;
 }
 
@@ -68,16 +70,16 @@ export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */
-export function noteSwtpm(
+export function recordSwtpm(
   runDirectory: string,
   pid: number,
   args: readonly string[],
 ): TpmRecord | null {
   const socket = tpmSocketOf(commandLine(pid).slice(1)) ?? tpmSocketOf(args);
   if (socket === null) return null;
-  const known = readTpmRecord(runDirectory, pid);
-  if (known !== null) return known;
-  const swtpm = servingAt(socket, pid);
+  const tpmRecord = readTpmRecord(runDirectory, pid);
+  if (tpmRecord !== null) return tpmRecord;
+  const swtpm = findServingSwtpm(socket, pid);
   if (swtpm !== null) writeTpmRecord(runDirectory, swtpm);
   return swtpm;
 }
@@ -93,7 +95,7 @@ export function stateOf(record: Pick<TpmRecord, 'statePath' | 'version'> | null)
 export function ownTpmState(runDirectory: string, pid: number, vm: string): void {
   const record = readTpmRecord(runDirectory, pid);
   const state = stateOf(record);
-  if (state?.isGeneration && isThere(state.file)) {
+  if (state?.isGeneration && pathExists(state.file)) {
     state.makeCurrent(vm, record?.own?.isShared ?? false);
   }
 }
@@ -124,7 +126,7 @@ async function end(runDirectory: string, record: TpmRecord, hasVmLeft: boolean):
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
 export async function endOwnSwtpm(runDirectory: string): Promise<void> {
-  const read = examine(runDirectory);
+  const read = readRecordOutcome(runDirectory);
   if (read.type === 'present' && read.value.own) await end(runDirectory, read.value, false);
   if (read.type !== 'unreadable') return;
   // Only a swtpm that dwcp started listens in the run directory.

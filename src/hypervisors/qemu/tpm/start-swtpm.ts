@@ -12,9 +12,9 @@ import {
 } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { promised } from '../../../util/promised.ts';
+import { toPromise } from '../../../util/promised.ts';
 import { leaveOurGroup } from '../../control-group.ts';
-import { isAlive, pollUntil, readStartTicks } from '../../process-fence.ts';
+import { isAlive, pollUntil, readStartTicks } from '../../process-control.ts';
 import { isListening, textOf } from '../../vmm/find-process.ts';
 import type { Account } from '../../vmm/host/account.ts';
 import { RUN_DIRECTORY } from '../../vmm/run-directory.ts';
@@ -24,7 +24,7 @@ import { type OwnSwtpm, writeTpmRecord } from './record.ts';
 import type { TpmState } from './state.ts';
 
 const SOCKETS = 'tpm';
-const START_WITHIN_MS = 20_000;
+const START_TIMEOUT_MS = 20_000;
 const LOG_BYTES_SHOWN = 400;
 
 /** A QEMU that is about to start. */
@@ -85,15 +85,15 @@ export async function startSwtpm(start: SwtpmStart): Promise<readonly string[]> 
   let failure = '';
   child.on('error', ({ message }) => (failure = message)).unref();
   const { pid = 0 } = child;
-  const own: OwnSwtpm = { isShared, hasMadeDirectory };
+  const ownSwtpm: OwnSwtpm = { isShared, hasMadeDirectory };
   const settings = { version: state.version, statePath: state.path, keys: [] };
   try {
     const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
-    writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own });
+    writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own: ownSwtpm });
     if (pid !== 0) await new Promise<void>((done) => leaveOurGroup(pid, done));
     const condition = { holds: () => isListening(socket), isPossible: () => isAlive(process) };
-    const limits = { timeoutMs: START_WITHIN_MS, complaint: 'it does not listen' };
-    await promised<void>((done) => pollUntil(condition, limits, done));
+    const limits = { timeoutMs: START_TIMEOUT_MS, timeoutMessage: 'it does not listen' };
+    await toPromise<void>((done) => pollUntil(condition, limits, done));
     return withTpmSocket(start.args, join(RUN_DIRECTORY, SOCKETS, socket));
   } catch (cause) {
     child.kill('SIGKILL');

@@ -25,8 +25,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { isThere } from '../../failed-reads.ts';
-import { certainTextOf, linkOf } from '../../vmm/find-process.ts';
+import { pathExists } from '../../failed-reads.ts';
+import { linkOf, textOrThrow } from '../../vmm/find-process.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
@@ -34,7 +34,7 @@ export type TpmVersion = (typeof TPM_VERSIONS)[number];
 const STATE_FILES = { '2.0': 'tpm2-00.permall', '1.2': 'tpm-00.permall' } as const;
 const GENERATION = /^dwcp-[0-9a-f]{16}$/;
 /** In the header of swtpm's state file: the offset of the flags, and the flag of `--key`. */
-const FLAGS_AT = 4;
+const FLAGS_OFFSET = 4;
 const ENCRYPTED = 1;
 
 /** The state that one swtpm writes: a generation, or the state directory itself. */
@@ -53,7 +53,7 @@ export class TpmState {
       const file = join(directory, STATE_FILES[version]);
       const target = dirname(linkOf(file));
       const path = GENERATION.test(target) ? join(directory, target) : directory;
-      if (isThere(file)) return new TpmState(path, version);
+      if (pathExists(file)) return new TpmState(path, version);
     }
     return null;
   }
@@ -82,17 +82,17 @@ export class TpmState {
   }
 
   get isEncrypted(): boolean {
-    return ((readFileSync(this.file)[FLAGS_AT + 1] ?? 0) & ENCRYPTED) !== 0;
+    return ((readFileSync(this.file)[FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED) !== 0;
   }
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
   get vm(): string | null {
-    return (this.isGeneration && certainTextOf(join(this.path, 'vm'))) || null;
+    return (this.isGeneration && textOrThrow(join(this.path, 'vm'))) || null;
   }
 
   /** The mark ends when the state changes, as when an operator copies the current one here. */
   get isLeftBehind(): boolean {
-    return isThere(this.file) && certainTextOf(join(this.path, 'left')) === this.#hash();
+    return pathExists(this.file) && textOrThrow(join(this.path, 'left')) === this.#hash();
   }
 
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
@@ -111,15 +111,15 @@ export class TpmState {
     const name = basename(this.path);
     const link = join(this.directory, basename(this.file));
     const isOutdated = former?.isLeftBehind ?? false;
-    const kept = `${link}.before-${name}`;
-    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !isThere(kept)) {
-      linkSync(link, kept);
+    const backupPath = `${link}.before-${name}`;
+    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !pathExists(backupPath)) {
+      linkSync(link, backupPath);
     }
-    writeAnew(join(this.path, 'vm'), vm);
+    recreateFile(join(this.path, 'vm'), vm);
     const next = join(this.path, 'link');
     rmSync(next, { force: true });
     symlinkSync(join(name, basename(this.file)), next);
-    if (isThere(this.file)) sync(this.file);
+    if (pathExists(this.file)) sync(this.file);
     renameSync(next, link);
     sync(this.directory);
     if (isOutdated && former?.isGeneration) rmSync(former.path, { recursive: true, force: true });
@@ -129,14 +129,14 @@ export class TpmState {
   markLeftBehind(): void {
     if (!this.isCurrent) return;
     const mark = join(this.path, 'left');
-    writeAnew(mark, this.#hash());
+    recreateFile(mark, this.#hash());
     sync(mark);
   }
 
   /** Removes a generation that never became current, or that another has succeeded. */
   removeIfUnused(): void {
     if (!this.isGeneration || this.isCurrent) return;
-    if (this.vm !== null && isThere(this.file) && !this.#current()?.isGeneration) return;
+    if (this.vm !== null && pathExists(this.file) && !this.#current()?.isGeneration) return;
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
     const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();
@@ -154,7 +154,7 @@ export class TpmState {
 }
 
 /** The directory may belong to the VM's user, so a link that lies there must not be followed. */
-function writeAnew(path: string, text: string): void {
+function recreateFile(path: string, text: string): void {
   rmSync(path, { force: true });
   writeFileSync(path, text, { flag: 'wx' });
 }

@@ -8,7 +8,7 @@ import { mapRegion, type ProcessMemory, probeProcessPage, scanDigests } from '..
 import type { DigestKey, DigestRun, Digests, Region } from '../../../ports/memory.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, guestError } from '../../../util/promised.ts';
+import { complete, toDwcpError } from '../../../util/promised.ts';
 import { textOf } from '../find-process.ts';
 import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.ts';
 
@@ -76,7 +76,7 @@ async function openParts(ram: QemuRam): Promise<readonly Part[]> {
   const [address, otherAddress] = privateMappings(await readSmaps(pid), memoryBytes);
   if (address !== undefined && otherAddress === undefined)
     return [readable({ address, sizeBytes: memoryBytes })];
-  throw notComparable(pid, 'no single mapping has the size of the RAM');
+  throw ramUnreadableError(pid, 'no single mapping has the size of the RAM');
 }
 
 /**
@@ -127,7 +127,7 @@ function checkReadable(pid: number, address: bigint): void {
   try {
     probeProcessPage(pid, address);
   } catch (error) {
-    throw notComparable(pid, guestError(error).message);
+    throw ramUnreadableError(pid, toDwcpError(error).message);
   }
 }
 
@@ -144,7 +144,7 @@ function privateMappings(smaps: string, sizeBytes: number): readonly bigint[] {
   });
 }
 
-function notComparable(pid: number, why: string): DwcpError {
+function ramUnreadableError(pid: number, why: string): DwcpError {
   const what = `the RAM of QEMU process ${pid} cannot be read for verification: ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Migrate with --verify off, or start QEMU with its RAM backed by a file that dwcp can read (-object memory-backend-file,share=on).',

@@ -15,13 +15,13 @@ import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import {
   forEachDifference,
   listDigests,
-  listedRun,
-  pagesIn,
+  perPageRun,
+  totalPageCount,
 } from '../../../protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
-import { digestOfZeros, withoutNever } from '../digests/landed-digests.ts';
+import { digestOfZeros, fillMissingDigests } from '../digests/received-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
@@ -34,9 +34,9 @@ export class ArrivingMemory {
    * Digests of the pages that an interrupted attempt of this migration left in the RAM. Computed
    * when the source asks which pages are already here; null until then.
    */
-  #before: Uint8Array | null = null;
+  #earlierDigests: Uint8Array | null = null;
   #zeros: Uint8Array | null = null;
-  #landed: DigestTable | null = null;
+  #receivedDigests: DigestTable | null = null;
   #isClosed = false;
 
   /** Takes ownership of the region, and closes it even if the constructor throws. */
@@ -65,9 +65,9 @@ export class ArrivingMemory {
    */
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
-    this.#before ??= new Uint8Array((region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES);
+    this.#earlierDigests ??= new Uint8Array((region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES);
     const digests = host.digestPages(region, firstPage, pageCount, this.#digestKey);
-    this.#before.set(digests, firstPage * PAGE_DIGEST_BYTES);
+    this.#earlierDigests.set(digests, firstPage * PAGE_DIGEST_BYTES);
     return host.hashPages({ region, firstPage, key }, pageCount);
   }
 
@@ -105,23 +105,27 @@ export class ArrivingMemory {
    */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const { host, region } = this.#ram;
-    host.scanDigests(region, firstPage, pageCount, this.#digestKey, (found) =>
-      done(found.ok ? attempt(() => this.#withoutQemusWrites(found.value, firstPage)) : found),
+    host.scanDigests(region, firstPage, pageCount, this.#digestKey, (scannedDigests) =>
+      done(
+        scannedDigests.ok
+          ? attempt(() => this.#withoutQemusWrites(scannedDigests.value, firstPage))
+          : scannedDigests,
+      ),
     );
   }
 
-  #withoutQemusWrites(found: Digests, firstPage: number): Digests {
+  #withoutQemusWrites(scannedDigests: Digests, firstPage: number): Digests {
     const { isTouchedByQemu } = this.#ram;
-    const landed = this.landedDigests()(firstPage, pagesIn(found));
+    const receivedDigests = this.receivedDigests()(firstPage, totalPageCount(scannedDigests));
     let judged = null as Uint8Array | null;
-    forEachDifference(landed, found, (index, pageCount, asLanded) => {
+    forEachDifference(receivedDigests, scannedDigests, (index, pageCount, receivedDigest) => {
       for (let at = index; at < index + pageCount; at += 1) {
         if (!isTouchedByQemu?.(firstPage + at)) continue;
-        judged ??= listDigests(found);
-        judged.set(asLanded, at * PAGE_DIGEST_BYTES);
+        judged ??= listDigests(scannedDigests);
+        judged.set(receivedDigest, at * PAGE_DIGEST_BYTES);
       }
     });
-    return judged === null ? found : [listedRun(judged)];
+    return judged === null ? scannedDigests : [perPageRun(judged)];
   }
 
   /**
@@ -129,8 +133,8 @@ export class ArrivingMemory {
    * lost with the link, the error is thrown only when they are read, because the VM's resume must
    * not fail for that.
    */
-  landedDigests(): DigestTable {
-    const table = attempt(() => (this.#landed ??= this.#receiver.digestTable()));
+  receivedDigests(): DigestTable {
+    const table = attempt(() => (this.#receivedDigests ??= this.#receiver.digestTable()));
     return (firstPage, pageCount) => {
       if (!table.ok) throw table.error;
       return this.#withEarlierPages(table.value(firstPage, pageCount), firstPage);
@@ -141,21 +145,24 @@ export class ArrivingMemory {
    * Fills in the digests of pages that were never received: they are zeros in new RAM, or else
    * unchanged from an earlier attempt.
    */
-  #withEarlierPages(landed: Digests, firstPage: number): Digests {
+  #withEarlierPages(receivedDigests: Digests, firstPage: number): Digests {
     if (this.wasZeroed) {
       this.#zeros ??= digestOfZeros(this.#digestKey);
       const zeros = this.#zeros;
-      return landed.map((run) => ({ ...run, bytes: withoutNever(run.bytes, zeros) }));
+      return receivedDigests.map((run) => ({
+        ...run,
+        bytes: fillMissingDigests(run.bytes, zeros),
+      }));
     }
-    if (this.#before === null) return landed;
-    const earlier = this.#before.subarray(firstPage * PAGE_DIGEST_BYTES);
-    return [listedRun(withoutNever(listDigests(landed), earlier))];
+    if (this.#earlierDigests === null) return receivedDigests;
+    const earlierDigests = this.#earlierDigests.subarray(firstPage * PAGE_DIGEST_BYTES);
+    return [perPageRun(fillMissingDigests(listDigests(receivedDigests), earlierDigests))];
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#landed = null;
+    this.#receivedDigests = null;
     this.#receiver.close();
     this.#ram.region.close();
   }

@@ -30,7 +30,7 @@ export class DevicePipe implements Feeder {
     return (this.#receiver?.counters().wireBytes ?? 0) === 0;
   }
 
-  say(bytes: Uint8Array): void {
+  sendToSource(bytes: Uint8Array): void {
     this.#incoming.onReturn(bytes);
   }
 

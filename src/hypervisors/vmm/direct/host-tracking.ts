@@ -7,8 +7,8 @@ import { probeWriteTracking } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
 
 /** The first release of Linux with PAGEMAP_SCAN and asynchronous write protection. */
-const NEEDED = { major: 6, minor: 7 };
-const NEEDED_TEXT = `${NEEDED.major}.${NEEDED.minor}`;
+const KERNEL_VERSION_MIN = { major: 6, minor: 7 };
+const KERNEL_VERSION_MIN_TEXT = `${KERNEL_VERSION_MIN.major}.${KERNEL_VERSION_MIN.minor}`;
 
 export interface TrackingHost {
   readonly kernelRelease: string;
@@ -21,14 +21,14 @@ export interface TrackingProblem {
   readonly fix: string;
 }
 
-let hasPassed = false;
+let hasProbePassed = false;
 
 /** The agent's own host. A probe forks the agent, so it is not repeated once it has passed. */
 export const thisTrackingHost: TrackingHost = {
   kernelRelease: release(),
   tryWriteTracking(backend) {
-    if (!hasPassed) probeWriteTracking(backend);
-    hasPassed = true;
+    if (!hasProbePassed) probeWriteTracking(backend);
+    hasProbePassed = true;
   },
 };
 
@@ -44,26 +44,33 @@ export function trackingProblem(host: TrackingHost): TrackingProblem | null {
     if (!(error instanceof DwcpError)) throw error;
     const { kernelRelease } = host;
     if (isKernelTooOld(kernelRelease)) {
-      const reason = `this host runs Linux ${kernelRelease}, and copying a VM's RAM straight from shared memory (the direct path) needs ${NEEDED_TEXT} or newer (${error.message})`;
+      const reason = `this host runs Linux ${kernelRelease}, and copying a VM's RAM straight from shared memory (the direct path) needs ${KERNEL_VERSION_MIN_TEXT} or newer (${error.message})`;
       return { reason, fix: trackingFix(error, kernelRelease) };
     }
     const reason = `this host cannot track what QEMU writes: ${error.message}`;
-    return { reason, fix: OUTSIDE_FIXES.get(error.errno) ?? trackingFix(error, kernelRelease) };
+    return {
+      reason,
+      fix: EXTERNAL_TRACKING_FIXES.get(error.errno) ?? trackingFix(error, kernelRelease),
+    };
   }
 }
 
-const REBUILD = 'Build dwcp again: "npm run build" in a checkout, "npm rebuild dwcp" elsewhere.';
-const OUTSIDE_FIXES: ReadonlyMap<string | null, string> = new Map([
+const REBUILD_HINT =
+  'Build dwcp again: "npm run build" in a checkout, "npm rebuild dwcp" elsewhere.';
+const EXTERNAL_TRACKING_FIXES: ReadonlyMap<string | null, string> = new Map([
   [
     'EPERM',
     'Run the agent as root or with CAP_SYS_PTRACE, and keep kernel.yama.ptrace_scope below 3. A container must allow ptrace and userfaultfd.',
   ],
-  ['ENOENT', REBUILD],
+  ['ENOENT', REBUILD_HINT],
 ]);
 
 export function isKernelTooOld(kernelRelease: string): boolean {
   const [major = 0, minor = 0] = kernelRelease.split('.').map((part) => Number.parseInt(part, 10));
-  return major < NEEDED.major || (major === NEEDED.major && minor < NEEDED.minor);
+  return (
+    major < KERNEL_VERSION_MIN.major ||
+    (major === KERNEL_VERSION_MIN.major && minor < KERNEL_VERSION_MIN.minor)
+  );
 }
 
 /**
@@ -71,7 +78,7 @@ export function isKernelTooOld(kernelRelease: string): boolean {
  * tracking.
  */
 export function trackingFix(error: unknown, kernelRelease: string): string {
-  if (isKernelTooOld(kernelRelease)) return `Boot Linux ${NEEDED_TEXT} or newer.`;
+  if (isKernelTooOld(kernelRelease)) return `Boot Linux ${KERNEL_VERSION_MIN_TEXT} or newer.`;
   const errno = error instanceof DwcpError ? error.errno : null;
   if (errno === 'EPERM' || errno === 'EACCES') return 'sysctl -w vm.unprivileged_userfaultfd=1';
   if (errno === 'ENOSYS' || errno === 'EINVAL') {

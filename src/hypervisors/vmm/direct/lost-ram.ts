@@ -5,7 +5,7 @@ import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 
 /** Fails a round if a RAM file was truncated, because zeros were then sent instead of the VM's memory. */
-export function unlessLost(
+export function failIfRamTruncated(
   region: TrackedRam['region'],
   vm: string,
   done: Completion<RoundReport>,

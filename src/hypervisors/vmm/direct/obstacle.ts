@@ -3,34 +3,35 @@
  * shared files that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { ownTurn } from '../../own-turn.ts';
+import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { acceleratorOf } from '../accelerator.ts';
-import type { QmpAsker } from '../qmp.ts';
+import type { QmpClient } from '../qmp.ts';
 import { SHARED_RAM } from '../ram-arguments.ts';
 import { thisTrackingHost, trackingProblem } from './host-tracking.ts';
 import { otherWriter } from './other-writers.ts';
 import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
 
-const UNDER_KVM = 'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
+const KVM_DISABLED_REASON =
+  'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
 
 /**
  * Says why dwcp cannot copy the VM's RAM directly, and the remedy if there is one. Null if it can.
  */
-export async function directObstacle(
-  qmp: QmpAsker,
+export async function findDirectPathObstacle(
+  qmp: QmpClient,
   pid: number,
   ram: FoundRam,
   directUnderKvm: boolean,
 ): Promise<string | null> {
   // Check this setting before checking for shared RAM. With it off, dwcp starts KVM guests without
   // shared RAM, so "no shared RAM" would hide the real cause.
-  if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return UNDER_KVM;
+  if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return KVM_DISABLED_REASON;
   if ('reason' in ram) return `${ram.reason}; for the direct path, start QEMU with: ${SHARED_RAM}`;
   const problem = trackingProblem(thisTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
   const writer = await otherWriter(qmp, pid, ram.files);
   if (writer !== null) return writer;
-  await ownTurn();
+  await awaitOwnLoopTurn();
   return tryTracking(pid, ram.files);
 }
 

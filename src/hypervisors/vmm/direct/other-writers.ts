@@ -6,10 +6,10 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { processes } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { ownTurn } from '../../own-turn.ts';
+import { awaitOwnLoopTurn } from '../../own-turn.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
 import { usageOf } from '../memory.ts';
-import type { QmpAsker } from '../qmp.ts';
+import type { QmpClient } from '../qmp.ts';
 import type { RamFile } from './ram-files.ts';
 
 const KERNEL_DEVICES: ReadonlyMap<string, string> = new Map([
@@ -25,7 +25,7 @@ const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/obj
  * The delay before rereading a process's memory map, which may be unreadable for a moment while the
  * process starts.
  */
-const LOOK_AGAIN_MS = 100;
+const POLL_INTERVAL_MS = 100;
 const INIT_PID = 1;
 /** How long the search may hold the event loop. Listing a QEMU's mappings takes a millisecond. */
 const TURN_MS = 3;
@@ -35,7 +35,7 @@ const TURN_MS = 3;
  * QEMU. Returns a description of that writer, or null if there is none.
  */
 export async function otherWriter(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   pid: number,
   files: readonly RamFile[],
 ): Promise<string | null> {
@@ -45,23 +45,23 @@ export async function otherWriter(
   let turnEndMs = 0;
   for (const other of otherPids(pid)) {
     if (performance.now() > turnEndMs) {
-      await ownTurn();
+      await awaitOwnLoopTurn();
       turnEndMs = performance.now() + TURN_MS;
     }
-    const found = mapsAny(other, files);
+    const found = mapsAnyRamFile(other, files);
     if (found === 'yes') return `process ${other} writes to its RAM, bypassing QEMU`;
     if (found === 'unreadable') unreadable.push(other);
   }
-  return unseenWriter(pid, files, unreadable);
+  return hiddenWriterReason(pid, files, unreadable);
 }
 
 /** Lists the processes twice, because a writer may fork and exit while the search goes on. */
 function* otherPids(qemu: number): Iterable<number> {
-  const seen = new Set([qemu, process.pid]);
+  const visitedPids = new Set([qemu, process.pid]);
   for (let pass = 0; pass < 2; pass += 1) {
     for (const pid of allPids()) {
-      if (seen.has(pid)) continue;
-      seen.add(pid);
+      if (visitedPids.has(pid)) continue;
+      visitedPids.add(pid);
       yield pid;
     }
   }
@@ -79,7 +79,7 @@ function kernelDevice(pid: number): string | null {
  * RAM; null if there is none. This asks QEMU instead of searching /proc, because that process maps
  * the RAM only once the guest's driver starts, and may be hidden from us.
  */
-async function externalDevice(qmp: QmpAsker): Promise<string | null> {
+async function externalDevice(qmp: QmpClient): Promise<string | null> {
   const lists = await Promise.all(
     OBJECT_PARENTS.map((path) =>
       qmp.ask<readonly { readonly type: string }[]>('qom-list', { path }),
@@ -106,7 +106,7 @@ async function externalDevice(qmp: QmpAsker): Promise<string | null> {
  * Whether the process maps any of these files. `/proc/PID/maps` identifies a file by device and
  * inode.
  */
-function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
+function mapsAnyRamFile(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unreadable' {
   if (!files.some(({ inode }) => processes.mayShareFile(pid, inode))) return 'no';
   try {
     const text = readFileSync(`/proc/${pid}/maps`, 'utf8');
@@ -122,7 +122,7 @@ function mapsAny(pid: number, files: readonly RamFile[]): 'yes' | 'no' | 'unread
  * process could have opened a RAM file that has a path. It could get an anonymous file only from
  * QEMU, and the caller has checked that QEMU has no device that passes the file on.
  */
-async function unseenWriter(
+async function hiddenWriterReason(
   pid: number,
   files: readonly RamFile[],
   unreadable: readonly number[],
@@ -130,23 +130,24 @@ async function unseenWriter(
   // A /proc mounted with hidepid does not even list the processes of other users.
   const isListPartial = !existsSync(`/proc/${INIT_PID}`);
   if (unreadable.length === 0 && !isListPartial) return null;
-  const named = files.find(({ path }) => statSync(path).nlink > 0);
+  const linkedFile = files.find(({ path }) => statSync(path).nlink > 0);
   // Ignore the init process: some hosts hide it even from root, and it never emulates a VM's
   // device.
   let suspects = unreadable.filter((each) => each !== INIT_PID);
-  if (named !== undefined && suspects.length > 0) {
-    await delay(LOOK_AGAIN_MS);
-    suspects = suspects.filter((each) => mapsAny(each, files) !== 'no');
+  if (linkedFile !== undefined && suspects.length > 0) {
+    await delay(POLL_INTERVAL_MS);
+    suspects = suspects.filter((each) => mapsAnyRamFile(each, files) !== 'no');
   }
-  if (named !== undefined && (suspects.length > 0 || isListPartial)) {
+  if (linkedFile !== undefined && (suspects.length > 0 || isListPartial)) {
     return (
-      `the agent may not inspect every process, and any of them could map the file of its RAM "${named.id}"; ` +
+      `the agent may not inspect every process, and any of them could map the file of its RAM "${linkedFile.id}"; ` +
       'run the agent as root, or give a directory as mem-path so that the file has no name'
     );
   }
   // Shared pages indicate that another process maps the RAM. The test is skipped while the agent
   // maps the RAM for a migration, because that mapping makes pages shared too.
-  if (mapsAny(process.pid, files) === 'yes' || !(await hasSharedPages(pid, files))) return null;
+  if (mapsAnyRamFile(process.pid, files) === 'yes' || !(await hasSharedPages(pid, files)))
+    return null;
   return 'a process that the agent may not inspect maps its RAM';
 }
 

@@ -3,14 +3,14 @@
  */
 import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { joinRegions, type NativeRegion, trackOutside } from '../../../native.ts';
+import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
-import { descriptorLinks, folderOf, linkOf } from '../find-process.ts';
+import { descriptorLinks, linkOf, workingDirectoryOf } from '../find-process.ts';
 import { childrenOf } from '../inventory.ts';
 import { deviceName, type MappedFile, sharedFiles } from '../memory.ts';
-import type { QmpAsker } from '../qmp.ts';
+import type { QmpClient } from '../qmp.ts';
 import { HUGETLBFS } from '../ram-arguments.ts';
 
 export interface RamFile extends MappedFile {
@@ -41,7 +41,7 @@ interface Backend {
  * Finds the shared files that hold the VM's RAM, or says why there are none. Only RAM that QEMU can
  * leave out of its migration stream qualifies.
  */
-export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
+export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
   const [backends, objects, addresses] = await Promise.all([
     qmp.ask<readonly Backend[]>('query-memdev'),
     childrenOf(qmp, '/objects'),
@@ -76,11 +76,11 @@ export async function findRam(qmp: QmpAsker, pid: number): Promise<FoundRam> {
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
-  return { files: files.sort(byId) };
+  return { files: files.sort(compareById) };
 }
 
 /** Whether this QEMU sends a shared memfd in its migration stream, whatever it is told. */
-export async function sendsMemfd(qmp: QmpAsker): Promise<boolean> {
+export async function sendsMemfd(qmp: QmpClient): Promise<boolean> {
   const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD }>('query-version');
   return (qemu.major - SENDS_MEMFD.major || qemu.minor - SENDS_MEMFD.minor) >= 0;
 }
@@ -91,22 +91,22 @@ function memfdReason(id: string): string {
 
 /** All of QEMU's memfds have the same name. */
 function memfdBySize(sizeBytes: number, mapped: readonly MappedFile[]): MappedFile | undefined {
-  const found = mapped.filter(
+  const matchingFiles = mapped.filter(
     (file) => file.sizeBytes === sizeBytes && linkOf(file.path).startsWith(`/memfd:${MEMFD}`),
   );
-  return found.length === 1 ? found[0] : undefined;
+  return matchingFiles.length === 1 ? matchingFiles[0] : undefined;
 }
 
-export function byId(one: RamPath, other: RamPath): number {
+export function compareById(one: RamPath, other: RamPath): number {
   return one.id < other.id ? -1 : 1;
 }
 
-export function sizeOfAll(files: readonly Pick<RamPath, 'sizeBytes'>[]): number {
+export function totalSizeBytes(files: readonly Pick<RamPath, 'sizeBytes'>[]): number {
   return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }
 
 /** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
-async function blockAddresses(qmp: QmpAsker): Promise<ReadonlyMap<string, bigint>> {
+async function blockAddresses(qmp: QmpClient): Promise<ReadonlyMap<string, bigint>> {
   const command = { 'command-line': 'info ramblock' };
   const table = await qmp.ask<string>('human-monitor-command', command).catch(() => '');
   // The columns are name, page size, offset, used, total and address.
@@ -122,17 +122,18 @@ function fileByPath(
   mapped: readonly MappedFile[],
 ): MappedFile | undefined {
   if (path === null) return undefined;
-  const named = identityOf(path, pid);
-  const same = mapped.filter((file) => `${file.device} ${file.inode}` === named);
-  const found = same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);
-  const [file] = found;
-  return found.length === 1 && file?.sizeBytes === sizeBytes ? file : undefined;
+  const pathIdentity = identityOf(path, pid);
+  const same = mapped.filter((file) => `${file.device} ${file.inode}` === pathIdentity);
+  const matchingFiles =
+    same.length > 0 ? same : mapped.filter((file) => file.sizeBytes === sizeBytes);
+  const [file] = matchingFiles;
+  return matchingFiles.length === 1 && file?.sizeBytes === sizeBytes ? file : undefined;
 }
 
 function identityOf(path: string, pid: number): string | null {
-  const own = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
+  const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   try {
-    const { dev, ino } = statSync(resolve(folderOf(pid), own));
+    const { dev, ino } = statSync(resolve(workingDirectoryOf(pid), processPath));
     return `${deviceName(dev)} ${ino}`;
   } catch {
     return null;
@@ -142,20 +143,20 @@ function identityOf(path: string, pid: number): string | null {
 /** Maps all RAM files as one contiguous region. */
 function mapRam(files: readonly RamPath[]): NativeRegion {
   const isCoarse = files.some(({ path }) => statfsSync(path).type === HUGETLBFS);
-  return withOpen(files, (parts) => joinRegions(parts, { isCoarse }));
+  return withOpenFiles(files, (parts) => joinRegions(parts, { isCoarse }));
 }
 
 export function destinationRam(files: readonly RamPath[]): DestinationRam {
   return { host: nativePageHost, region: mapRam(files) };
 }
 
-type Open<File> = File & { readonly fd: number };
+type WithDescriptor<File> = File & { readonly fd: number };
 
-function withOpen<File extends RamPath, T>(
+function withOpenFiles<File extends RamPath, T>(
   files: readonly File[],
-  use: (parts: readonly Open<File>[]) => T,
+  use: (parts: readonly WithDescriptor<File>[]) => T,
 ): T {
-  const parts: Open<File>[] = [];
+  const parts: WithDescriptor<File>[] = [];
   try {
     for (const file of files) {
       parts.push({ ...file, fd: openSync(file.path, constants.O_RDWR) });
@@ -175,7 +176,9 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
   const hasOwnTables = descriptorLinks(pid).includes('/dev/kvm');
   const region = mapRam(files);
   try {
-    const tracker = withOpen(files, (ranges) => trackOutside({ pid, ranges, hasOwnTables }));
+    const tracker = withOpenFiles(files, (ranges) =>
+      trackExternalProcess({ pid, ranges, hasOwnTables }),
+    );
     return { region, tracker };
   } catch (error) {
     region.close();

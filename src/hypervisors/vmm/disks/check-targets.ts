@@ -9,15 +9,15 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
-import { guestError, promised } from '../../../util/promised.ts';
+import { toDwcpError, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
-import { readDiskTerms } from '../disk-terms.ts';
+import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
-import { HASH_WITHIN_MS, requireSameFiles } from './contents/same-files.ts';
+import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
 import { IMAGE_FILES as files } from './images/files.ts';
 import { ImageRecords } from './images/records.ts';
 import { findTargets, targetError } from './prepare-incoming.ts';
-import { type Examined, examineTargets } from './target-evidence.ts';
+import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */
 export async function checkTargets(
@@ -26,17 +26,19 @@ export async function checkTargets(
   reserved: readonly Target[] = [],
   keepsPaths = false,
 ): Promise<DiskSpace | null> {
-  const terms = readDiskTerms(await requireSameFiles(description, HASH_WITHIN_MS.dryRun));
+  const diskParameters = readDiskParameters(
+    await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun),
+  );
   const view = { files, records: new ImageRecords(dataDir), volumes: realVolumeHost() };
-  const examining = examineTargets(view, terms.copied, description, keepsPaths);
-  const examined = await promised<Examined>((done) =>
+  const examining = examineTargets(view, diskParameters.copied, description, keepsPaths);
+  const examined = await toPromise<TargetFindings>((done) =>
     runSteps(view.volumes.clock, examining, done),
   );
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
   // not whether a destination image is usable.
   const migration = { vm: description.name, epoch: 0, reserved, keepsPaths };
   try {
-    const targets = findTargets(terms, examined, view, migration);
+    const targets = findTargets(diskParameters, examined, view, migration);
     for (const { file, hasMedium } of targets) {
       let nearest = file;
       while (!existsSync(nearest)) nearest = dirname(nearest);
@@ -44,6 +46,6 @@ export async function checkTargets(
     }
     return targets.length === 0 ? null : dataDirectorySpace(targets, { ...view, ...migration });
   } catch (error) {
-    throw targetError(guestError(error));
+    throw targetError(toDwcpError(error));
   }
 }

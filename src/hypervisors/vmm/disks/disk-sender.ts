@@ -4,8 +4,9 @@
  */
 import type { Clock } from '../../../ports/clock.ts';
 import type { DiskReader, Lane } from '../../../ports/vmm/disk-host.ts';
-import type { CopiedDisk, DiskOffer, OutgoingDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk, DiskOffer, OutgoingDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { BLOCK_BYTES } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   type CopyEffect,
   type CopyInput,
@@ -13,11 +14,10 @@ import {
   type CopyTask,
   DiskCopy,
 } from '../../../protocols/vmm/disks/copy.ts';
-import { BLOCK_BYTES } from '../../../protocols/vmm/disks/terms.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { MachineRunner } from '../machine-runner.ts';
 
-export interface DiskSenderParts extends OutgoingDisk {
+export interface DiskSenderDependencies extends OutgoingDisk {
   readonly monitor: Pick<QemuProcess, 'execute'>;
   readonly clock: Clock;
   readonly lane: Lane;
@@ -32,12 +32,17 @@ export class DiskSender {
   readonly #runner: MachineRunner<CopyTag, CopyInput, CopyEffect>;
   #done: Completion<void> = () => {};
 
-  constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderParts) {
+  constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderDependencies) {
     this.disk = disk;
     this.offer = offer;
     this.reader = reader;
     const namesPages = (): boolean => lane.link.codecPolicy().kind !== 'raw';
-    this.#machine = new DiskCopy({ disk, offer, epoch: lane.epoch, namesPages });
+    this.#machine = new DiskCopy({
+      disk,
+      offer,
+      epoch: lane.epoch,
+      canSendPageReferences: namesPages,
+    });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
     this.#runner = new MachineRunner({
       machine: this.#machine,
@@ -78,7 +83,7 @@ export class DiskSender {
       case 'read':
         return this.reader.read(effect.exportName, effect.wanted, answer);
       case 'awaitLanded':
-        return this.reader.awaitLanded(answer);
+        return this.reader.awaitWritten(answer);
       case 'finish':
         return this.#done(effect.outcome);
     }

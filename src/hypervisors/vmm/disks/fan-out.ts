@@ -8,13 +8,13 @@ export type DiskWork<T> = (disk: T, done: Completion<void>) => void;
  * succeeded.
  */
 export function forAll<T>(disks: readonly T[], work: DiskWork<T>, done: Completion<void>): void {
-  let left = disks.length;
-  if (left === 0) return done(succeeded(undefined));
+  let pendingCount = disks.length;
+  if (pendingCount === 0) return done(succeeded(undefined));
   for (const disk of disks) {
     const ended: Completion<void> = (outcome) => {
-      if (left === 0) return;
-      left = outcome.ok ? left - 1 : 0;
-      if (left === 0) done(outcome);
+      if (pendingCount === 0) return;
+      pendingCount = outcome.ok ? pendingCount - 1 : 0;
+      if (pendingCount === 0) done(outcome);
     };
     work(disk, ended);
   }

@@ -5,9 +5,9 @@
 import { resolve } from 'node:path';
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { nodesIn } from '../../../protocols/vmm/disks/block-nodes.ts';
+import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
 import {
   describeDisk,
@@ -18,7 +18,7 @@ import {
 import { type SourceFiles, storedImage } from '../../../protocols/vmm/disks/stored-image.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from '../definition.ts';
-import { placed } from '../inventory.ts';
+import { resolveImagePath } from '../inventory.ts';
 
 export interface SourceDrives {
   readonly process: Pick<QemuProcess, 'execute'>;
@@ -27,36 +27,36 @@ export interface SourceDrives {
   /** The disk files that the operator declared to be on storage that all hosts share. */
   readonly declared: ReadonlySet<string>;
   /** The directory against which relative paths resolve. */
-  readonly folder?: string;
+  readonly workingDirectory?: string;
   readonly lost?: SourceFiles['lost'];
 }
 
 export function* findDisks(
-  { process, files, drives, declared, folder = '/', lost = new Map() }: SourceDrives,
-  wishes: MigrationRequestOptions,
-): Steps<DiskTerms> {
-  const nodes = nodesIn(
+  { process, files, drives, declared, workingDirectory = '/', lost = new Map() }: SourceDrives,
+  options: MigrationRequestOptions,
+): Steps<DiskParameters> {
+  const nodes = parseBlockNodes(
     yield* call((done) => process.execute('query-named-block-nodes', {}, done)),
   );
-  const paths = { resolve: (file: string) => placed(file, folder), lost };
+  const paths = { resolve: (file: string) => resolveImagePath(file, workingDirectory), lost };
   const media = new Map<string, Medium>();
   for (const [name, medium] of mediaOf(drives)) media.set(name, storedImage(medium, nodes, paths));
   const source = { media, nodes, declared: new Set([...declared].map(imageFile)), files };
-  const { copied, shared } = selectDisks(source, withPlainPaths(wishes));
-  const likenesses = yield* call<ImageFingerprints>((done) =>
+  const { copied, shared } = selectDisks(source, withPlainPaths(options));
+  const fingerprints = yield* call<ImageFingerprints>((done) =>
     files.sample(copied.flatMap(filesToSample), done),
   );
-  return { copied: copied.map((disk) => describeDisk(disk, likenesses, files)), shared };
+  return { copied: copied.map((disk) => describeDisk(disk, fingerprints, files)), shared };
 }
 
 function withPlainPaths({
   diskChoices = {},
-  ...wishes
+  ...options
 }: MigrationRequestOptions): MigrationRequestOptions {
   const choices = Object.entries(diskChoices).map(([name, choice]) => {
     return [name, choice === 'copy' || choice === 'shared' ? choice : resolve(choice)];
   });
-  return { ...wishes, diskChoices: Object.fromEntries(choices) };
+  return { ...options, diskChoices: Object.fromEntries(choices) };
 }
 
 /** The media keyed by disk name. Names are sanitised because they become file names. */

@@ -11,18 +11,18 @@ import type {
 import type { DiskHost, ProcessDisks } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
-import { settle } from '../../../protocols/vmm/disks/records.ts';
+import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { markImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { removeLeftovers, startServer, stopServer } from '../../../protocols/vmm/disks/server.ts';
-import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
-import { readOutgoingDisks } from '../disk-terms.ts';
+import { readOutgoingDisks } from '../disk-parameters.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { DiskSender } from './disk-sender.ts';
 import { applyChanges } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
 
-export interface GuestDisksParts {
+export interface GuestDisksDependencies {
   readonly monitor: Pick<QemuProcess, 'execute'>;
   /** Null if libvirt controls QEMU's switchover. */
   readonly process: QemuProcess | null;
@@ -33,15 +33,15 @@ export interface GuestDisksParts {
 }
 
 export class GuestDisks implements SourceDisks {
-  readonly #parts: GuestDisksParts;
+  readonly #dependencies: GuestDisksDependencies;
 
-  constructor(parts: GuestDisksParts) {
-    this.#parts = parts;
+  constructor(dependencies: GuestDisksDependencies) {
+    this.#dependencies = dependencies;
   }
 
   settle(): void {
-    const { host, kernel, description } = this.#parts;
-    applyChanges(host, settle(description.name, kernel.openFiles(), host));
+    const { host, kernel, description } = this.#dependencies;
+    applyChanges(host, markImagesCurrent(description.name, kernel.openFiles(), host));
   }
 
   /**
@@ -49,7 +49,7 @@ export class GuestDisks implements SourceDisks {
    * server.
    */
   startServer(done: Completion<void>): void {
-    const { monitor, kernel } = this.#parts;
+    const { monitor, kernel } = this.#dependencies;
     runDialogue(monitor, startServer(kernel.socketPath, kernel.hasSocket()), done);
   }
 
@@ -58,11 +58,19 @@ export class GuestDisks implements SourceDisks {
   }
 
   stopServer(done: Completion<void>): void {
-    runDialogue(this.#parts.monitor, stopServer(this.#parts.kernel.hasSocket()), done);
+    runDialogue(
+      this.#dependencies.monitor,
+      stopServer(this.#dependencies.kernel.hasSocket()),
+      done,
+    );
   }
 
   removeLeftovers(done: Completion<void>): void {
-    runDialogue(this.#parts.monitor, removeLeftovers(this.#parts.kernel.hasSocket()), done);
+    runDialogue(
+      this.#dependencies.monitor,
+      removeLeftovers(this.#dependencies.kernel.hasSocket()),
+      done,
+    );
   }
 
   openOutgoing(
@@ -70,18 +78,18 @@ export class GuestDisks implements SourceDisks {
     openMemory: (done: Completion<OutgoingMigration>) => void,
     done: Completion<OutgoingMigration>,
   ): void {
-    runSteps(this.#parts.clock, this.#open(options, openMemory), done);
+    runSteps(this.#dependencies.clock, this.#open(options, openMemory), done);
   }
 
   *#open(
     options: OutgoingOptions,
     openMemory: (done: Completion<OutgoingMigration>) => void,
   ): Steps<OutgoingMigration> {
-    const { monitor, clock, host, kernel } = this.#parts;
+    const { monitor, clock, host, kernel } = this.#dependencies;
     const disks = readOutgoingDisks(options);
     const stopServer = (done: Completion<void>): void => this.stopServer(done);
     const senders: DiskSender[] = [];
-    host.records.prepare(this.#parts.description.name);
+    host.records.prepare(this.#dependencies.description.name);
     yield* call<void>((done) => this.startServer(done));
     try {
       for (const [index, outgoing] of disks.entries()) {
@@ -90,7 +98,7 @@ export class GuestDisks implements SourceDisks {
         senders.push(new DiskSender({ ...outgoing, lane, reader, monitor, clock }));
       }
       const memory = yield* call(openMemory);
-      return new OutgoingWithDisks({ ...this.#parts, memory, senders, options, stopServer });
+      return new OutgoingWithDisks({ ...this.#dependencies, memory, senders, options, stopServer });
     } catch (error) {
       for (const sender of senders) sender.close();
       yield* tryCall(stopServer);

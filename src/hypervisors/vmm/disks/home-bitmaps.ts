@@ -4,16 +4,27 @@
  * runs.
  */
 import type { Target } from '../../../ports/vmm/disk-images.ts';
-import { ask, command, type Dialogue, offer } from '../../../protocols/vmm/dialogue.ts';
-import { homeBitmap, mayHaveHomeBitmap, newBitmap } from '../../../protocols/vmm/disks/bitmaps.ts';
-import { drivesIn } from '../inventory.ts';
+import {
+  command,
+  type Dialogue,
+  runCommand,
+  tryCommands,
+} from '../../../protocols/vmm/dialogue.ts';
+import {
+  addBitmapArguments,
+  homeBitmapName,
+  mayHaveHomeBitmap,
+} from '../../../protocols/vmm/disks/bitmaps.ts';
+import { parseDrives } from '../inventory.ts';
 
 export function* addHomeBitmaps(targets: readonly Target[], epoch: number): Dialogue<void> {
-  const media = drivesIn(yield* ask('query-block'), '/').flatMap(({ medium }) => medium ?? []);
+  const media = parseDrives(yield* runCommand('query-block'), '/').flatMap(
+    ({ medium }) => medium ?? [],
+  );
   for (const target of targets) {
     const medium = media.find(({ file, isReadOnly }) => file === target.file && !isReadOnly);
     if (medium === undefined || !mayHaveHomeBitmap(medium.format)) continue;
-    const bitmap = newBitmap(medium, homeBitmap(target.disk.name, epoch));
-    yield* offer(command('block-dirty-bitmap-add', bitmap));
+    const bitmap = addBitmapArguments(medium, homeBitmapName(target.disk.name, epoch));
+    yield* tryCommands(command('block-dirty-bitmap-add', bitmap));
   }
 }

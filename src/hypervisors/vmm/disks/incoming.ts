@@ -14,11 +14,16 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
 import type { Target } from '../../../ports/vmm/disk-images.ts';
-import type { DiskOffer } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskOffer } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { Remarks } from '../../../ports/warnings.ts';
+import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
-import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
+import {
+  type PageRegion,
+  pageRegionsOf,
+  regionIndexAt,
+} from '../../../protocols/migration/page-space.ts';
+import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   IncomingDisks,
   type IncomingEffect,
@@ -30,16 +35,15 @@ import { watchTarget } from '../../../protocols/vmm/disks/intact.ts';
 import {
   dropImage,
   keepForRetry,
-  type MigrationName,
-  settle,
+  type MigrationIdentity,
+  markImagesCurrent,
 } from '../../../protocols/vmm/disks/records.ts';
 import {
-  isCrowding,
-  refuseStarving,
+  checkAgentSpaceReserve,
+  isPartialImageTooLarge,
   type SpaceView,
   usedBytesOf,
 } from '../../../protocols/vmm/disks/space.ts';
-import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
 import { assert } from '../../../util/assert.ts';
 import {
   type Completion,
@@ -71,10 +75,10 @@ export interface IncomingMemory extends IncomingGuest {
   readonly process?: Pick<QemuProcess, 'execute'>;
 }
 
-export interface IncomingWithDisksParts {
+export interface IncomingWithDisksDependencies {
   readonly memory: IncomingMemory;
   readonly disks: readonly OpenTarget[];
-  readonly migration: MigrationName;
+  readonly migration: MigrationIdentity;
   readonly options: IncomingOptions;
   readonly host: DiskHost;
   readonly clock: Clock;
@@ -87,36 +91,36 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly keepsPages: boolean;
   readonly hashReceived?: NonNullable<IncomingGuest['hashReceived']>;
   readonly suspend?: NonNullable<IncomingGuest['suspend']>;
-  readonly #parts: IncomingWithDisksParts;
-  readonly #stretches: readonly Stretch[];
+  readonly #dependencies: IncomingWithDisksDependencies;
+  readonly #regions: readonly PageRegion[];
   readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
   readonly #waiting = { loaded: [] as Completion<void>[], discarded: [] as Completion<void>[] };
-  readonly #cue: Closable | null = null;
+  readonly #readySignal: Closable | null = null;
   readonly #space: SpaceView;
   /** The space that each image took when it was opened. */
   readonly #usedBytes: readonly number[];
   readonly #targetChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
-  #mayBeWhole = false;
-  #arrived: Completion<Guest> = () => {};
-  #suspended: Completion<Guest> = () => {};
+  #mayBeComplete = false;
+  #onArrived: Completion<Guest> = () => {};
+  #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
   #settling: Closable | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
-  constructor(parts: IncomingWithDisksParts) {
-    const { memory, disks, options, host, clock } = parts;
+  constructor(dependencies: IncomingWithDisksDependencies) {
+    const { memory, disks, options, host, clock } = dependencies;
     const offers = disks.map(({ offer }) => offer);
-    this.#parts = parts;
+    this.#dependencies = dependencies;
     this.endpoint = { ...memory.endpoint, disks: offers };
     this.keepsPages = memory.keepsPages ?? false;
     if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
     if (memory.suspend) this.suspend = (done) => this.#suspend(done);
-    this.#space = { files: host.files, records: host.records, vm: parts.migration.vm };
+    this.#space = { files: host.files, records: host.records, vm: dependencies.migration.vm };
     this.#usedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
     this.#targetChecks = disks.map(({ target }) => watchTarget(target, host.files));
-    this.#stretches = stretchesOf(options.description);
+    this.#regions = pageRegionsOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
     this.#runner = new MachineRunner({ machine, process: null, clock, perform });
@@ -125,23 +129,23 @@ export class IncomingWithDisks implements IncomingGuest {
     for (const [index, { writer }] of disks.entries())
       writer.receive(laneOf(options, index), onFailure);
     if (offers.some(({ isSurveyed }) => isSurveyed)) {
-      this.#cue = host.awaitCue(laneOf(options, disks.length), (cue) => {
-        return cue.ok ? this.#runner.send({ type: 'cue' }) : onFailure(cue.error);
+      this.#readySignal = host.awaitReadySignal(laneOf(options, disks.length), (readySignal) => {
+        return readySignal.ok ? this.#runner.send({ type: 'cue' }) : onFailure(readySignal.error);
       });
     }
     this.#runner.send({ type: 'start' });
   }
 
-  get remarks(): Remarks | null {
-    return this.#parts.memory.remarks ?? null;
+  get remarks(): MigrationWarnings | null {
+    return this.#dependencies.memory.remarks ?? null;
   }
 
   get reference(): GuestReference {
-    return this.#parts.memory.reference;
+    return this.#dependencies.memory.reference;
   }
 
   recheck(done: Completion<void>): void {
-    const { memory, clock } = this.#parts;
+    const { memory, clock } = this.#dependencies;
     const intact = this.#checkTargets();
     if (intact.ok && memory.recheck) memory.recheck(done);
     else clock.setTimer(clock.nowUs(), () => done(intact));
@@ -154,19 +158,19 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   loaded(done: Completion<void>): void {
-    this.#mayBeWhole = true;
+    this.#mayBeComplete = true;
     this.#waiting.loaded.push(done);
     this.#runner.send({ type: 'load' });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    const { disks, memory, clock } = this.#parts;
-    const index = stretchAt(this.#stretches, firstPage);
-    const [disk, stretch] = [disks[index - 1], this.#stretches[index]];
-    if (disk === undefined || stretch === undefined)
+    const { disks, memory, clock } = this.#dependencies;
+    const index = regionIndexAt(this.#regions, firstPage);
+    const [disk, region] = [disks[index - 1], this.#regions[index]];
+    if (disk === undefined || region === undefined)
       return memory.digests(firstPage, pageCount, done);
-    if (firstPage + pageCount <= stretch.endPage) {
-      return disk.writer.digests(firstPage - stretch.firstPage, pageCount, done);
+    if (firstPage + pageCount <= region.endPage) {
+      return disk.writer.digests(firstPage - region.firstPage, pageCount, done);
     }
     const error = protocolViolation(
       'the source sent an invalid message: a list of checksums that spans more than one disk',
@@ -175,7 +179,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   #suspend(done: Completion<Guest>): void {
-    this.#suspended = done;
+    this.#onSuspended = done;
     this.#runner.send({ type: 'suspend' });
   }
 
@@ -190,7 +194,7 @@ export class IncomingWithDisks implements IncomingGuest {
   detach(): void {
     this.#settling?.close();
     this.#runner.send({ type: 'detach' });
-    this.#parts.memory.detach?.();
+    this.#dependencies.memory.detach?.();
   }
 
   discard(done: Completion<void>): void {
@@ -199,12 +203,12 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   #arrive(takeover: Takeover, done: Completion<Guest>): void {
-    this.#arrived = done;
+    this.#onArrived = done;
     this.#runner.send({ type: 'arrive', takeover });
   }
 
   #perform(effect: IncomingEffect): void {
-    const { memory, disks, options, clock } = this.#parts;
+    const { memory, disks, options, clock } = this.#dependencies;
     switch (effect.type) {
       case 'run':
         return this.#run(effect.task, (outcome) => {
@@ -218,15 +222,15 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'keepForRetry':
         // Errors, such as a full disk, are ignored: the record written when the image was reserved
         // already marks it as incomplete.
-        for (const { target } of disks) attempt(() => this.#leave(target));
+        for (const { target } of disks) attempt(() => this.#keepPartialImage(target));
         return;
       case 'takeOver':
         assert(memory[effect.takeover] !== undefined, 'a VM with disks can be paused');
-        return memory[effect.takeover]?.(this.#arrived);
+        return memory[effect.takeover]?.(this.#onArrived);
       case 'notArrived':
-        return this.#arrived(effect.outcome);
+        return this.#onArrived(effect.outcome);
       case 'suspended':
-        return this.#suspended(
+        return this.#onSuspended(
           effect.outcome.ok ? succeeded(this.#suspendedGuest as Guest) : effect.outcome,
         );
       case 'failure':
@@ -238,25 +242,26 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   /** Keeps the image of a failed migration for a retry, unless it fills its file system. */
-  #leave(target: Target): void {
-    const { host, migration } = this.#parts;
-    const isPartial = !this.#mayBeWhole;
-    if (isPartial && isCrowding(target, this.#space)) applyChanges(host, dropImage(target.file));
+  #keepPartialImage(target: Target): void {
+    const { host, migration } = this.#dependencies;
+    const isPartial = !this.#mayBeComplete;
+    if (isPartial && isPartialImageTooLarge(target, this.#space))
+      applyChanges(host, dropImage(target.file));
     else applyChanges(host, keepForRetry(target, migration, host.files, isPartial));
   }
 
   #flush(done: Completion<void>): void {
-    const { disks, clock } = this.#parts;
-    const roomy = attempt(() => {
+    const { disks, clock } = this.#dependencies;
+    const spaceCheck = attempt(() => {
       for (const [at, { target }] of disks.entries())
-        refuseStarving(target, this.#usedBytes[at] ?? 0, this.#space);
+        checkAgentSpaceReserve(target, this.#usedBytes[at] ?? 0, this.#space);
     });
-    if (roomy.ok) forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
-    else clock.setTimer(clock.nowUs(), () => done(roomy));
+    if (spaceCheck.ok) forAll(disks, ({ writer }, flushed) => writer.flush(flushed), done);
+    else clock.setTimer(clock.nowUs(), () => done(spaceCheck));
   }
 
   #run(task: IncomingTask, done: Completion<void>): void {
-    const { memory, disks, migration, host, reserved } = this.#parts;
+    const { memory, disks, migration, host, reserved } = this.#dependencies;
     const targets = disks.map(({ target }) => target);
     switch (task) {
       case 'survey':
@@ -265,7 +270,7 @@ export class IncomingWithDisks implements IncomingGuest {
         return this.#flush(done);
       case 'closeImages':
         this.#flushTimer?.cancel();
-        this.#cue?.close();
+        this.#readySignal?.close();
         this.#settling?.close();
         for (const target of targets) reserved.delete(target);
         return forAllSettled(disks, ({ writer }, closed) => writer.close(closed), done);
@@ -276,7 +281,11 @@ export class IncomingWithDisks implements IncomingGuest {
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
-        this.#settling = writeRecords(host, () => settle(migration.vm, files, host), done);
+        this.#settling = writeRecords(
+          host,
+          () => markImagesCurrent(migration.vm, files, host),
+          done,
+        );
         return;
       }
       case 'suspendMemory':

@@ -15,24 +15,28 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, SourceImage } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { type Stretch, stretchAt, stretchesOf } from '../../../protocols/migration/page-space.ts';
+import {
+  type PageRegion,
+  pageRegionsOf,
+  regionIndexAt,
+} from '../../../protocols/migration/page-space.ts';
+import { laneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   OutgoingDisks,
   type OutgoingEffect,
   type OutgoingInput,
   type OutgoingTag,
 } from '../../../protocols/vmm/disks/outgoing.ts';
-import { depart, settle } from '../../../protocols/vmm/disks/records.ts';
-import { laneOf } from '../../../protocols/vmm/disks/terms.ts';
+import { markImagesCurrent, markImagesOutdated } from '../../../protocols/vmm/disks/records.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, runSteps } from '../../../util/steps.ts';
 import { MachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAll } from './fan-out.ts';
 import { applyChanges, writeRecords } from './image-changes.ts';
-import { noteLeftDevices } from './target-evidence.ts';
+import { recordVacatedDevices } from './target-evidence.ts';
 
-export interface OutgoingWithDisksParts {
+export interface OutgoingWithDisksDependencies {
   readonly memory: OutgoingMigration;
   readonly senders: readonly DiskSender[];
   readonly description: GuestDescription;
@@ -50,22 +54,22 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly uncompared: string | null;
   readonly holdKey?: Uint8Array;
   readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
-  readonly #parts: OutgoingWithDisksParts;
+  readonly #dependencies: OutgoingWithDisksDependencies;
   /** On the direct path this includes memory modules, which the description leaves out. */
   readonly #memoryBytes: number;
-  readonly #stretches: readonly Stretch[];
+  readonly #regions: readonly PageRegion[];
   readonly #machine: OutgoingDisks;
   readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
   readonly #images = new Map<DiskSender, SourceImage>();
   readonly #aborts: Completion<void>[] = [];
-  #reported: Completion<RoundReport> = () => {};
-  #fenced: Completion<void> = () => {};
-  #cue: Closable | null = null;
+  #onRoundReport: Completion<RoundReport> = () => {};
+  #onFrozen: Completion<void> = () => {};
+  #readySignal: Closable | null = null;
   #departure: Closable | null = null;
 
-  constructor(parts: OutgoingWithDisksParts) {
-    const { memory, senders, description, options, process, clock } = parts;
-    this.#parts = parts;
+  constructor(dependencies: OutgoingWithDisksDependencies) {
+    const { memory, senders, description, options, process, clock } = dependencies;
+    this.#dependencies = dependencies;
     this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
@@ -73,7 +77,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
     this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);
-    this.#stretches = stretchesOf({ ...description, memoryBytes: this.#memoryBytes, disks });
+    this.#regions = pageRegionsOf({ ...description, memoryBytes: this.#memoryBytes, disks });
     const isSurveyed = senders.some(({ offer }) => offer.isSurveyed);
     this.#machine = new OutgoingDisks(isSurveyed, process !== null);
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
@@ -82,42 +86,44 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#reported = this.#withDisks(done);
+    this.#onRoundReport = this.#withDisks(done);
     this.#runner.send({ type: 'round' });
   }
 
   throttle(percent: number, done: Completion<void>): void {
-    this.#parts.memory.throttle(percent, done);
+    this.#dependencies.memory.throttle(percent, done);
   }
 
   progress(): TransferProgress {
-    const { senders, memory } = this.#parts;
+    const { senders, memory } = this.#dependencies;
     const disks = senders.map(({ offer, reader }) => {
       return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
     // Memory is sent only after the first pass over the disks, so until then all of it remains.
-    const waiting = this.#machine.areDisksWhole ? {} : { remainingBytes: this.#memoryBytes };
+    const waiting = this.#machine.isFirstPassAcknowledged
+      ? {}
+      : { remainingBytes: this.#memoryBytes };
     return senders.reduce(withDisk, { ...memory.progress(), ...waiting, disks });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#reported = this.#withDisks(done);
+    this.#onRoundReport = this.#withDisks(done);
     this.#runner.send({ type: 'stopAndCopy' });
   }
 
   fence(done: Completion<void>): void {
-    this.#fenced = done;
+    this.#onFrozen = done;
     this.#runner.send({ type: 'fence' });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    const { senders, memory, host, options } = this.#parts;
-    const index = stretchAt(this.#stretches, firstPage);
+    const { senders, memory, host, options } = this.#dependencies;
+    const index = regionIndexAt(this.#regions, firstPage);
     const sender = senders[index - 1];
     if (sender === undefined) return memory.digests(firstPage, pageCount, done);
     const image = this.#images.get(sender) ?? host.openSourceImage(sender.disk, options.digestKey);
     this.#images.set(sender, image);
-    image.digests(firstPage - (this.#stretches[index]?.firstPage ?? 0), pageCount, done);
+    image.digests(firstPage - (this.#regions[index]?.firstPage ?? 0), pageCount, done);
   }
 
   abort(done: Completion<void>): void {
@@ -127,26 +133,26 @@ export class OutgoingWithDisks implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
-    const { memory, senders, host, clock } = this.#parts;
+    const { memory, senders, host, clock } = this.#dependencies;
     const devices = senders.map(({ disk }) => disk.file).filter(host.files.isDevice);
     // The devices come first, because a hook may deactivate them when QEMU ends.
     this.#closeImages(() =>
-      runSteps(clock, noteLeftDevices(host, devices), () => memory.destroySource(done)),
+      runSteps(clock, recordVacatedDevices(host, devices), () => memory.destroySource(done)),
     );
   }
 
   detach(): void {
     this.#runner.send({ type: 'close' });
     this.#closeImages(() => {});
-    this.#parts.memory.detach?.();
+    this.#dependencies.memory.detach?.();
   }
 
   writeReturn(bytes: Uint8Array): void {
-    this.#parts.memory.writeReturn?.(bytes);
+    this.#dependencies.memory.writeReturn?.(bytes);
   }
 
   #perform(effect: OutgoingEffect): void {
-    const { memory, senders, host, options, description, stopServer } = this.#parts;
+    const { memory, senders, host, options, description, stopServer } = this.#dependencies;
     const answer = (outcome: Outcome<unknown>): void => {
       if ('tag' in effect) this.#runner.send({ type: 'answer', tag: effect.tag, outcome });
     };
@@ -162,46 +168,52 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'disks':
         return forAll(senders, (sender, done) => sender.run(effect.task, done), answer);
       case 'sendCue':
-        return this.#sendCue(answer);
+        return this.#sendReadySignal(answer);
       case 'noteDeparture':
-        this.#departure = writeRecords(host, () => depart(disks, migration, host.files), answer);
+        this.#departure = writeRecords(
+          host,
+          () => markImagesOutdated(disks, migration, host.files),
+          answer,
+        );
         return;
       case 'revokeDeparture': {
         const files = disks.map(({ file }) => file);
-        return answer(attempt(() => applyChanges(host, settle(migration.vm, files, host))));
+        return answer(
+          attempt(() => applyChanges(host, markImagesCurrent(migration.vm, files, host))),
+        );
       }
       case 'cleanUp':
         return this.#closeImages(() => stopServer(answer));
-      case 'startNaming':
-      case 'stopNaming':
+      case 'startDeduplication':
+      case 'stopDeduplication':
         for (const { reader } of senders) reader[effect.type]();
         return;
       case 'closeTransfers':
         this.#runner.stopListening();
-        this.#cue?.close();
+        this.#readySignal?.close();
         // A mark must not appear after an abort has looked for marks to revoke.
         this.#departure?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':
-        return this.#reported(effect.outcome);
+        return this.#onRoundReport(effect.outcome);
       case 'fenced':
-        return this.#fenced(effect.outcome);
+        return this.#onFrozen(effect.outcome);
       case 'aborted':
         for (const done of this.#aborts.splice(0)) done(effect.outcome);
     }
   }
 
-  #sendCue(done: Completion<void>): void {
-    const { host, options, senders } = this.#parts;
-    const cue = attempt(() => host.sendCue(laneOf(options, senders.length), done));
-    if (cue.ok) this.#cue = cue.value;
-    else done(cue);
+  #sendReadySignal(done: Completion<void>): void {
+    const { host, options, senders } = this.#dependencies;
+    const readySignal = attempt(() => host.sendReadySignal(laneOf(options, senders.length), done));
+    if (readySignal.ok) this.#readySignal = readySignal.value;
+    else done(readySignal);
   }
 
   /** Wraps `done` to add the disk pages sent from now on to the memory round's report. */
   #withDisks(done: Completion<RoundReport>): Completion<RoundReport> {
-    const { senders, clock } = this.#parts;
+    const { senders, clock } = this.#dependencies;
     const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);
     const startedUs = clock.nowUs();
     const pagesBefore = sentPages();

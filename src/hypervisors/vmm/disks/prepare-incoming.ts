@@ -7,24 +7,24 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { ImageView, PlacedImage, Target } from '../../../ports/vmm/disk-images.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import {
   DiskPreparation,
   type PreparationEffect,
 } from '../../../protocols/vmm/disks/preparation.ts';
 import {
-  claim,
   dropImage,
-  type MigrationName,
-  unclaim,
+  type MigrationIdentity,
+  releaseImage,
+  reserveImage,
 } from '../../../protocols/vmm/disks/records.ts';
-import { makeRoom } from '../../../protocols/vmm/disks/space.ts';
+import { reclaimSpace } from '../../../protocols/vmm/disks/space.ts';
 import {
-  type Arrival,
   chooseTargets,
-  lookFor,
+  matchLocalFiles,
   offerOf,
-  proveShared,
+  type TargetContext,
+  verifyShared,
 } from '../../../protocols/vmm/disks/targets.ts';
 import {
   type Completion,
@@ -34,16 +34,16 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 
-import { attempt, contain, runSteps } from '../../../util/steps.ts';
+import { attempt, callCatching, runSteps } from '../../../util/steps.ts';
 import { forAllSettled } from './fan-out.ts';
 import { applyChanges } from './image-changes.ts';
 import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
-import { type Examined, examineTargets } from './target-evidence.ts';
+import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
-export interface PreparationParts {
+export interface PreparationDependencies {
   readonly host: DiskHost;
   readonly clock: Clock;
-  readonly terms: DiskTerms;
+  readonly parameters: DiskParameters;
   readonly options: IncomingOptions;
   /** The targets of all migrations that are writing disks on this host. */
   readonly reserved: Set<Target>;
@@ -56,8 +56,11 @@ export interface PreparationParts {
   ) => void;
 }
 
-export function prepareWithDisks(parts: PreparationParts, done: Completion<IncomingGuest>): void {
-  new Preparation(parts, done).step(succeeded(undefined));
+export function prepareWithDisks(
+  dependencies: PreparationDependencies,
+  done: Completion<IncomingGuest>,
+): void {
+  new Preparation(dependencies, done).step(succeeded(undefined));
 }
 
 /**
@@ -65,13 +68,13 @@ export function prepareWithDisks(parts: PreparationParts, done: Completion<Incom
  * disk cannot migrate. Changes nothing.
  */
 export function findTargets(
-  { copied, shared }: DiskTerms,
-  { likenesses, evidence }: Examined,
+  { copied, shared }: DiskParameters,
+  { fingerprints, evidence }: TargetFindings,
   { files, records }: ImageView,
-  migration: Omit<Arrival, keyof ImageView | 'evidence'>,
+  migration: Omit<TargetContext, keyof ImageView | 'evidence'>,
 ): readonly Target[] {
-  for (const disk of shared) proveShared(disk, files);
-  const incoming = copied.map((disk) => lookFor(disk, likenesses, records));
+  for (const disk of shared) verifyShared(disk, files);
+  const incoming = copied.map((disk) => matchLocalFiles(disk, fingerprints, records));
   return chooseTargets(incoming, { ...migration, files, records, evidence });
 }
 
@@ -94,21 +97,21 @@ export function targetError(error: DwcpError): DwcpError {
 }
 
 class Preparation {
-  readonly #parts: PreparationParts;
+  readonly #dependencies: PreparationDependencies;
   readonly #done: Completion<IncomingGuest>;
   readonly #machine: DiskPreparation;
-  readonly #migration: MigrationName;
-  readonly #claimed: Target[] = [];
-  readonly #opened: OpenTarget[] = [];
-  #examined: Examined = { likenesses: new Map(), evidence: new Map() };
+  readonly #migration: MigrationIdentity;
+  readonly #claimedTargets: Target[] = [];
+  readonly #openTargets: OpenTarget[] = [];
+  #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
   #memory: IncomingMemory | null = null;
   #incoming: IncomingGuest | null = null;
 
-  constructor(parts: PreparationParts, done: Completion<IncomingGuest>) {
-    const { description, migrationId, epoch } = parts.options;
-    this.#parts = parts;
+  constructor(dependencies: PreparationDependencies, done: Completion<IncomingGuest>) {
+    const { description, migrationId, epoch } = dependencies.options;
+    this.#dependencies = dependencies;
     this.#done = done;
-    this.#machine = new DiskPreparation(parts.terms.copied.length);
+    this.#machine = new DiskPreparation(dependencies.parameters.copied.length);
     this.#migration = { vm: description.name, migrationId, epoch };
   }
 
@@ -117,7 +120,7 @@ class Preparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, reserved } = this.#parts;
+    const { host, reserved } = this.#dependencies;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
@@ -125,19 +128,19 @@ class Preparation {
       case 'claim':
         return next(attempt(() => this.#claim()));
       case 'open':
-        return this.#open(this.#claimed[effect.disk] as Target);
+        return this.#open(this.#claimedTargets[effect.disk] as Target);
       case 'launch':
         return this.#launch();
       case 'connect':
         return next(attempt(() => this.#connect(this.#memory as IncomingMemory)));
       case 'close':
-        return forAllSettled(this.#opened, ({ writer }, closed) => writer.close(closed), next);
+        return forAllSettled(this.#openTargets, ({ writer }, closed) => writer.close(closed), next);
       case 'discard':
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
-        for (const target of this.#claimed) {
+        for (const target of this.#claimedTargets) {
           reserved.delete(target);
-          attempt(() => applyChanges(host, unclaim(target, host.files)));
+          attempt(() => applyChanges(host, releaseImage(target, host.files)));
         }
         return next(succeeded(undefined));
       case 'finish':
@@ -147,35 +150,35 @@ class Preparation {
   }
 
   #examine(): void {
-    const { host, clock, terms, options, keepsPaths = false } = this.#parts;
-    const examining = examineTargets(host, terms.copied, options.description, keepsPaths);
+    const { host, clock, parameters, options, keepsPaths = false } = this.#dependencies;
+    const examining = examineTargets(host, parameters.copied, options.description, keepsPaths);
     runSteps(clock, examining, (examined) => {
-      if (examined.ok) this.#examined = examined.value;
+      if (examined.ok) this.#targetFindings = examined.value;
       this.step(examined);
     });
   }
 
   #claim(): void {
-    const { host, terms, options, reserved, keepsPaths = false } = this.#parts;
+    const { host, parameters, options, reserved, keepsPaths = false } = this.#dependencies;
     const resumes = options.former === undefined ? null : options.migrationId;
     const arrival = { ...this.#migration, resumes, keepsPaths, reserved: [...reserved] };
-    const targets = findTargets(terms, this.#examined, host, arrival);
+    const targets = findTargets(parameters, this.#targetFindings, host, arrival);
     const { files, records } = host;
-    for (const { file } of makeRoom(targets, { ...arrival, files, records }))
+    for (const { file } of reclaimSpace(targets, { ...arrival, files, records }))
       applyChanges(host, dropImage(file));
     for (const target of targets) {
-      this.#claimed.push(target);
+      this.#claimedTargets.push(target);
       reserved.add(target);
-      applyChanges(host, claim(target, this.#migration, host.files));
+      applyChanges(host, reserveImage(target, this.#migration, host.files));
     }
   }
 
   #open(target: Target): void {
-    const { host, options } = this.#parts;
+    const { host, options } = this.#dependencies;
     host.openWriter(target, options.digestKey, (opened) => {
       if (opened.ok) {
         const writer = opened.value;
-        this.#opened.push({
+        this.#openTargets.push({
           target,
           writer,
           offer: offerOf(target, writer, options.verify !== 'off'),
@@ -187,32 +190,37 @@ class Preparation {
 
   #launch(): void {
     const launch = (done: Completion<IncomingMemory>): void =>
-      this.#parts.prepareMemory(
-        this.#opened.map((opened) => this.#placed(opened)),
+      this.#dependencies.prepareMemory(
+        this.#openTargets.map((opened) => this.#toPlacedImage(opened)),
         done,
       );
-    contain(launch, (memory) => {
+    callCatching(launch, (memory) => {
       if (memory.ok) this.#memory = memory.value;
       this.step(memory);
     });
   }
 
   #connect(memory: IncomingMemory): void {
-    const disks = this.#opened;
+    const disks = this.#openTargets;
     // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
     // host has verified the shared disks, which an older release would not do.
     this.#incoming =
       disks.length === 0
         ? Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } })
-        : new IncomingWithDisks({ ...this.#parts, memory, disks, migration: this.#migration });
+        : new IncomingWithDisks({
+            ...this.#dependencies,
+            memory,
+            disks,
+            migration: this.#migration,
+          });
   }
 
-  #placed({ target: { disk, file, isOversized }, writer }: OpenTarget): PlacedImage {
+  #toPlacedImage({ target: { disk, file, isOversized }, writer }: OpenTarget): PlacedImage {
     return {
       sourceFile: disk.file,
       file,
       format: disk.format,
-      isDevice: this.#parts.host.files.isDevice(file),
+      isDevice: this.#dependencies.host.files.isDevice(file),
       limitBytes: isOversized ? disk.sizeBytes : null,
       backingFiles: writer.backingFiles,
     };

@@ -8,7 +8,7 @@ import { formatNodes, imageFile } from '../../../protocols/vmm/disks/image-names
 import { readEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
-import { secretSchema } from '../disk-terms.ts';
+import { secretSchema } from '../disk-parameters.ts';
 
 const FILES_MAX = 16;
 const READ_TIMEOUT_MS = 250;
@@ -22,7 +22,7 @@ const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} }
 /** At the destination. No file is opened until the caller allows it. */
 export function offerDisks(options: IncomingOptions, files: readonly string[]): StorageOffer {
   const { storage } = options.link;
-  const offered = usable(files);
+  const offered = directlyReadableFiles(files);
   return storage && offered.length > 0
     ? storage.offer(pagesOf(options), offered, READ_TIMEOUT_MS)
     : NO_OFFER;
@@ -32,14 +32,14 @@ export function offerDisks(options: IncomingOptions, files: readonly string[]): 
  * At the source, uses those of the VM's `files` that the destination offers. Returns an idempotent
  * function that ends this.
  */
-export function referToDisks(
+export function useOfferedDisks(
   options: OutgoingOptions,
   files: readonly string[],
   memoryBytes: number,
 ): () => void {
   const { storage } = options.link;
   const offered = readEndpoint(options.endpoint).keptDisks;
-  const secrets = usable(files).flatMap((file) => {
+  const secrets = directlyReadableFiles(files).flatMap((file) => {
     const secret = secretSchema.safeParse(offered[file]).data;
     return secret === undefined ? [] : [[file, secret] as const];
   });
@@ -64,7 +64,7 @@ function plainFile(name: string): readonly string[] {
 }
 
 /** Leaves out what only QEMU can open, such as a Ceph image. */
-function usable(files: readonly string[]): readonly string[] {
+function directlyReadableFiles(files: readonly string[]): readonly string[] {
   return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, FILES_MAX);
 }
 

@@ -1,19 +1,23 @@
 /** Reads what `chooseTargets` must know about the volumes that a migration would write to. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { ImageFingerprints, ImageStore } from '../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { FoundVolume, UsedVolume, VolumeHost } from '../../../ports/volumes.ts';
-import { filesToLookFor, lookFor, targetFile } from '../../../protocols/vmm/disks/targets.ts';
+import {
+  listReusableFileCandidates,
+  matchLocalFiles,
+  targetFile,
+} from '../../../protocols/vmm/disks/targets.ts';
 import { mayHold, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, samplesOf } from '../volumes/inspect.ts';
-import { sourceVolumesIn } from '../volumes/schemas.ts';
+import { parseSourceVolumes } from '../volumes/schemas.ts';
 
 type Host = ImageStore & { readonly volumes: VolumeHost };
 
-export interface Examined {
-  readonly likenesses: ImageFingerprints;
+export interface TargetFindings {
+  readonly fingerprints: ImageFingerprints;
   /** For each target that exists, by its path. */
   readonly evidence: ReadonlyMap<string, TargetEvidence>;
 }
@@ -23,44 +27,47 @@ export function* examineTargets(
   copied: readonly CopiedDisk[],
   description: GuestDescription,
   keepsPaths: boolean,
-): Steps<Examined> {
+): Steps<TargetFindings> {
   const { logged } = description;
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
   let ofOtherVms: readonly UsedVolume[] | undefined;
-  const sources = sourceVolumesIn(description);
-  const wanted = copied.flatMap(filesToLookFor);
-  const likenesses = yield* call<ImageFingerprints>((done) => files.sample(wanted, done));
+  const sources = parseSourceVolumes(description);
+  const filesToFind = copied.flatMap(listReusableFileCandidates);
+  const fingerprints = yield* call<ImageFingerprints>((done) => files.sample(filesToFind, done));
   const evidence = new Map<string, TargetEvidence>();
   for (const disk of copied) {
-    const incoming = lookFor(disk, likenesses, records);
+    const incoming = matchLocalFiles(disk, fingerprints, records);
     const file = targetFile(incoming, { files, records, vm: description.name, keepsPaths });
-    const found = incoming.hasMedium ? null : yield* findVolume(volumes, file);
-    if (found === null) continue;
+    const foundVolume = incoming.hasMedium ? null : yield* findVolume(volumes, file);
+    if (foundVolume === null) continue;
     ofOtherVms ??= logged === undefined ? [] : yield* logged.ofOtherVms();
     // A return to a file that dwcp has a record of should not wait for samples.
     const isInDoubt =
-      found.identity.isDevice || disk.mayOverwrite || records.about([file]).length === 0;
+      foundVolume.identity.isDevice ||
+      disk.mayOverwrite ||
+      records.recordsOfFiles([file]).length === 0;
     const usedAs =
-      ofOtherVms.find(({ identity }) => identity !== null && mayHold(found, identity, isInDoubt)) ??
-      (isInDoubt ? yield* findByPath(volumes, ofOtherVms, found) : null);
+      ofOtherVms.find(
+        ({ identity }) => identity !== null && mayHold(foundVolume, identity, isInDoubt),
+      ) ?? (isInDoubt ? yield* findByPath(volumes, ofOtherVms, foundVolume) : null);
     const samples = isInDoubt ? yield* samplesOf(volumes, file, 'thorough') : null;
-    evidence.set(file, { found, samples, sources, sourceEpoch, usedAs });
+    evidence.set(file, { found: foundVolume, samples, sources, sourceEpoch, usedAs });
   }
-  return { likenesses, evidence };
+  return { fingerprints, evidence };
 }
 
 /**
  * Notes how the devices that a VM has left read now. They have no modification time that would
  * show, when the VM returns, whether somebody else has used them.
  */
-export function* noteLeftDevices(
+export function* recordVacatedDevices(
   { records, volumes }: Host,
   devices: readonly string[],
 ): Steps<void> {
   for (const file of devices) {
     const samples = (yield* samplesOf(volumes, file, 'thorough'))?.summary;
     const { label, writes } = (yield* findVolume(volumes, file)) ?? {};
-    const [record] = records.about([file]);
+    const [record] = records.recordsOfFiles([file]);
     if (record?.state === 'left') records.write({ ...record, label, samples, writes });
   }
 }

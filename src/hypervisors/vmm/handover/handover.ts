@@ -1,25 +1,25 @@
 /** Hands over the shared storage of a QEMU, whichever driver manages it. */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
+  HandoverParameters,
   HandoverSteps,
-  HandoverTerms,
   ProcessStorage,
   StorageHandover,
 } from '../../../ports/handover.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { NO_HANDOVER } from '../../../protocols/migration/source/types.ts';
 import { type HandoverPlan, planHandover } from '../../../protocols/vmm/handover/plan.ts';
-import { requestLocks, stillAwaited } from '../../../protocols/vmm/handover/rbd.ts';
+import { locksNotYetAcquired, requestLocks } from '../../../protocols/vmm/handover/rbd.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
-import { readDiskTerms } from '../disk-terms.ts';
-import { talk } from '../run-dialogue.ts';
+import { readDiskParameters } from '../disk-parameters.ts';
+import { dialogueSteps } from '../run-dialogue.ts';
 
 const POLL_MS = 5;
 /** Shorter than the source's wait for word that the VM runs. */
 const ACQUIRE_TIMEOUT_US = 8_000_000;
 
-export interface HandoverParts {
+export interface HandoverDependencies {
   readonly vm: string;
   readonly monitor: Pick<QemuProcess, 'execute'>;
   readonly storage: ProcessStorage;
@@ -29,27 +29,27 @@ export interface HandoverParts {
 export class QemuHandover implements StorageHandover {
   steps: HandoverSteps = NO_HANDOVER;
   warnings: readonly string[] = [];
-  readonly #parts: HandoverParts;
+  readonly #dependencies: HandoverDependencies;
   #files: readonly string[] = [];
   #flushes = 0;
   /** The kernel reports a failed write only once, so a later flush would seem to succeed. */
   #flushError: DwcpError | null = null;
   #slowUntilUs = 0;
 
-  constructor(parts: HandoverParts) {
-    this.#parts = parts;
+  constructor(dependencies: HandoverDependencies) {
+    this.#dependencies = dependencies;
   }
 
   get mustAcquire(): boolean {
-    return this.#parts.storage.hasCephClient();
+    return this.#dependencies.storage.hasCephClient();
   }
 
-  check(terms: HandoverTerms, done: Completion<void>): void {
-    runSteps(this.#parts.clock, this.#check(terms), done);
+  check(parameters: HandoverParameters, done: Completion<void>): void {
+    runSteps(this.#dependencies.clock, this.#check(parameters), done);
   }
 
-  prepare(terms: HandoverTerms, done: Completion<void>): void {
-    runSteps(this.#parts.clock, this.#prepare(terms), done);
+  prepare(parameters: HandoverParameters, done: Completion<void>): void {
+    runSteps(this.#dependencies.clock, this.#prepare(parameters), done);
   }
 
   writeBack(): void {
@@ -57,11 +57,11 @@ export class QemuHandover implements StorageHandover {
   }
 
   flush(done: Completion<void>): void {
-    runSteps(this.#parts.clock, this.#flush(), done);
+    runSteps(this.#dependencies.clock, this.#flush(), done);
   }
 
   release(): void {
-    this.#parts.storage.runCephClient((outcome) => {
+    this.#dependencies.storage.runCephClient((outcome) => {
       if (outcome.ok) return;
       const warning = `the source could not release its Ceph locks, so the guest's writes may wait for 30 s: ${outcome.error.message}`;
       this.warnings = [...this.warnings, warning];
@@ -69,39 +69,43 @@ export class QemuHandover implements StorageHandover {
   }
 
   unlock(): void {
-    this.#parts.monitor.execute('blockdev-set-active', { active: false }, () => {});
+    this.#dependencies.monitor.execute('blockdev-set-active', { active: false }, () => {});
   }
 
   acquire(done: Completion<void>): void {
-    runSteps(this.#parts.clock, this.#acquire(), done);
+    runSteps(this.#dependencies.clock, this.#acquire(), done);
   }
 
   ended(): void {
-    const { clock, storage } = this.#parts;
+    const { clock, storage } = this.#dependencies;
     this.#slowUntilUs = clock.nowUs() + storage.cephForgetsAfterMs * 1000;
   }
 
-  *#plan({ launchJson = '{}', disks = [], allowPostcopy }: HandoverTerms): Steps<HandoverPlan> {
-    const { vm, monitor, storage } = this.#parts;
-    const { copied } = readDiskTerms({ launch: JSON.parse(launchJson), disks });
+  *#plan({
+    launchJson = '{}',
+    disks = [],
+    allowPostcopy,
+  }: HandoverParameters): Steps<HandoverPlan> {
+    const { vm, monitor, storage } = this.#dependencies;
+    const { copied } = readDiskParameters({ launch: JSON.parse(launchJson), disks });
     const plan = planHandover({
       vm,
       copiedFiles: copied.map(({ file }) => file),
       mayPostcopy: allowPostcopy === true,
       resolve: (file) => storage.resolve(file),
     });
-    return yield* talk(monitor, plan);
+    return yield* dialogueSteps(monitor, plan);
   }
 
-  *#check(terms: HandoverTerms): Steps<void> {
-    this.warnings = (yield* this.#plan(terms)).warnings;
+  *#check(parameters: HandoverParameters): Steps<void> {
+    this.warnings = (yield* this.#plan(parameters)).warnings;
   }
 
-  *#prepare(terms: HandoverTerms): Steps<void> {
-    const { files, warnings, ...steps } = yield* this.#plan(terms);
+  *#prepare(parameters: HandoverParameters): Steps<void> {
+    const { files, warnings, ...steps } = yield* this.#plan(parameters);
     // A duration, because the migration's clock has another origin.
     const slowForUs = steps.releases
-      ? Math.max(0, this.#slowUntilUs - this.#parts.clock.nowUs())
+      ? Math.max(0, this.#slowUntilUs - this.#dependencies.clock.nowUs())
       : 0;
     this.steps = { ...steps, slowForUs };
     this.warnings = warnings;
@@ -112,7 +116,7 @@ export class QemuHandover implements StorageHandover {
 
   /** Also awaits earlier flushes, because one of them may be the one that gets an error. */
   *#flush(): Steps<void> {
-    const { storage, clock } = this.#parts;
+    const { storage, clock } = this.#dependencies;
     this.#flushes += 1;
     const flushed = yield* tryCall<void>((done) => storage.flush(this.#files, done));
     this.#flushes -= 1;
@@ -122,12 +126,12 @@ export class QemuHandover implements StorageHandover {
   }
 
   *#acquire(): Steps<void> {
-    const { vm, monitor, clock } = this.#parts;
+    const { vm, monitor, clock } = this.#dependencies;
     const endUs = clock.nowUs() + ACQUIRE_TIMEOUT_US;
-    let awaited = yield* talk(monitor, requestLocks());
+    let awaited = yield* dialogueSteps(monitor, requestLocks());
     while (awaited.length > 0 && clock.nowUs() < endUs) {
       yield* sleep(clock, POLL_MS);
-      awaited = yield* talk(monitor, stillAwaited(awaited));
+      awaited = yield* dialogueSteps(monitor, locksNotYetAcquired(awaited));
     }
     this.ended();
     if (awaited.length === 0) return;

@@ -5,10 +5,10 @@ import { open, readdir, stat } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import type { ProcessStorage } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { complete, guestError } from '../../../util/promised.ts';
-import { cephThreads, type ProcessIdentity } from '../../process-fence.ts';
-import { folderOf } from '../find-process.ts';
-import { placed } from '../inventory.ts';
+import { complete, toDwcpError } from '../../../util/promised.ts';
+import { cephThreads, type ProcessIdentity } from '../../process-control.ts';
+import { workingDirectoryOf } from '../find-process.ts';
+import { resolveImagePath } from '../inventory.ts';
 
 const PROGRAM = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
@@ -17,7 +17,7 @@ const PROGRAM = fileURLToPath(
 export function processStorage(identity: ProcessIdentity): ProcessStorage {
   const { pid } = identity;
   return {
-    resolve: (file) => placed(file, folderOf(pid)),
+    resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
     flush: (files, done) => complete(() => flush(pid, files), done),
     // Ceph's default of 30 s, and the time for which a source may linger.
     cephForgetsAfterMs: 38_000,
@@ -32,18 +32,18 @@ async function flush(pid: number, files: readonly string[]): Promise<void> {
       const handle = await open(descriptor, 'r');
       await handle
         .datasync()
-        .catch(unlessUnsyncable)
+        .catch(ignoreUnsyncableError)
         .finally(() => handle.close());
     }
   } catch (error) {
-    const what = `cannot flush the source host's cache of ${files.join(', ')}: ${guestError(error).message}`;
+    const what = `cannot flush the source host's cache of ${files.join(', ')}: ${toDwcpError(error).message}`;
     const hint = 'Check that storage on the source. With cache=none, QEMU flushes it by itself.';
     throw new DwcpError('ERR_DWCP_STORAGE', what, { hint });
   }
 }
 
 /** A file system that cannot be written, such as a disc's, has nothing to flush. */
-function unlessUnsyncable(error: NodeJS.ErrnoException): void {
+function ignoreUnsyncableError(error: NodeJS.ErrnoException): void {
   if (error.code !== 'EINVAL') throw error;
 }
 
@@ -57,8 +57,8 @@ async function descriptorsOf(pid: number, files: readonly string[]): Promise<rea
     await Promise.all(paths.map(async (path) => [await cacheOf(path), path] as const)),
   );
   byCache.delete(null);
-  const wanted = await Promise.all(files.map(cacheOf));
-  const found = wanted.flatMap((cache) => byCache.get(cache) ?? []);
+  const wantedCaches = await Promise.all(files.map(cacheOf));
+  const found = wantedCaches.flatMap((cache) => byCache.get(cache) ?? []);
   return found.length === files.length ? found : [...byCache.values()];
 }
 
@@ -77,11 +77,11 @@ function runThreads(pid: number, threads: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
     const child = spawn(PROGRAM, [String(pid), ...threads], { detached: true, env: {} });
-    let said = '';
+    let output = '';
     child.once('error', reject);
-    child.once('close', () => reject(new Error(said.trim() || 'dwcp-release ended')));
+    child.once('close', () => reject(new Error(output.trim() || 'dwcp-release ended')));
     child.stderr.on('data', (text: Buffer) => {
-      said += text;
+      output += text;
     });
     child.stdout.once('data', () => {
       for (const pipe of child.stdio) pipe?.destroy();

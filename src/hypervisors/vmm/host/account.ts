@@ -4,19 +4,19 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import { certainTextOf } from '../find-process.ts';
+import { textOrThrow } from '../find-process.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
-export interface Named {
+export interface NamedId {
   readonly id: number;
   readonly name: string | null;
 }
 
 export interface Account {
-  readonly user: Named;
-  readonly group: Named;
+  readonly user: NamedId;
+  readonly group: NamedId;
   /** The supplementary groups. */
-  readonly groups: readonly Named[];
+  readonly groups: readonly NamedId[];
 }
 
 export interface AccountIds {
@@ -39,7 +39,7 @@ const NOT_FOUND = 2;
 /** The next number is -1, with which `setuid` and `chown` change nothing. */
 const ID_MAX = 2 ** 32 - 2;
 
-const named = z.object({
+const namedIdSchema = z.object({
   id: z.number().int().min(0).max(ID_MAX),
   name: z
     .string()
@@ -47,14 +47,14 @@ const named = z.object({
     .nullable(),
 });
 export const accountSchema: z.ZodType<Account> = z.object({
-  user: named,
-  group: named,
-  groups: z.array(named).max(1024),
+  user: namedIdSchema,
+  group: namedIdSchema,
+  groups: z.array(namedIdSchema).max(1024),
 });
 
 /** The effective ids of a process. Null if it is gone. */
 export function idsOf(pid: number): AccountIds | null {
-  const status = certainTextOf(`/proc/${pid}/status`);
+  const status = textOrThrow(`/proc/${pid}/status`);
   const numbers = (key: string): readonly number[] =>
     (new RegExp(`^${key}:.*`, 'm').exec(status)?.[0].match(/\d+/g) ?? []).map(Number);
   const [uid, gid] = [numbers('Uid')[1], numbers('Gid')[1]];
@@ -70,10 +70,10 @@ export async function accountOf(pid: number): Promise<Account | null> {
 /** Names the numbers as this host does. */
 export async function withNames({ uid, gid, groups }: AccountIds): Promise<Account> {
   const [users, known] = await Promise.all([
-    lookUp('passwd', [uid]),
-    lookUp('group', [gid, ...groups]),
+    lookUpEntries('passwd', [uid]),
+    lookUpEntries('group', [gid, ...groups]),
   ]);
-  const among = (entries: readonly Named[], id: number): Named =>
+  const among = (entries: readonly NamedId[], id: number): NamedId =>
     entries.find((entry) => entry.id === id) ?? { id, name: null };
   return {
     user: among(users, uid),
@@ -88,40 +88,40 @@ export async function accountNamed(text: string): Promise<Account | null> {
   if (uid !== undefined && gid !== undefined) {
     return Math.max(uid, gid) > ID_MAX ? null : withNames({ uid, gid, groups: [gid] });
   }
-  const [user] = await lookUp('passwd', [text]);
+  const [user] = await lookUpEntries('passwd', [text]);
   if (user === undefined || user.name !== text) return null;
   // The primary group comes first.
-  const groups = (await ask('id', ['-G', '--', text])).trim().split(' ').map(Number);
+  const groups = (await runForOutput('id', ['-G', '--', text])).trim().split(' ').map(Number);
   return withNames({ uid: user.id, gid: groups[0] ?? user.id, groups });
 }
 
 /** The entries for these names or numbers. `getent` also knows the users of LDAP and systemd. */
-export async function lookUp(
+export async function lookUpEntries(
   database: Database,
   keys: readonly (string | number)[],
-): Promise<readonly Named[]> {
-  const text = await ask('getent', ['--', database, ...new Set(keys.map(String))]);
+): Promise<readonly NamedId[]> {
+  const text = await runForOutput('getent', ['--', database, ...new Set(keys.map(String))]);
   const entries = [...text.matchAll(/^([^:\n]+):[^:\n]*:(\d+):/gm)];
   return entries.map(([, name = '', id]) => ({ id: Number(id), name }));
 }
 
 /** Those files, named below `root`, that the account could not open for writing. Needs root. */
-export async function deniedTo(
+export async function findUnwritableFiles(
   ids: AccountIds,
   root: string,
   files: readonly string[],
 ): Promise<readonly string[]> {
   if (files.length === 0) return [];
   const account = [ids.groups.join(), String(ids.uid), String(ids.gid)];
-  const text = await ask(ACCOUNT_PROGRAM, ['denied', ...account, root, ...files]);
+  const text = await runForOutput(ACCOUNT_PROGRAM, ['denied', ...account, root, ...files]);
   return files.filter((file) => `\n${text}`.includes(`\n${file}\n`));
 }
 
-export function nameOf({ id, name }: Named): string {
+export function nameOf({ id, name }: NamedId): string {
   return name === null ? String(id) : `${name} (${id})`;
 }
 
-async function ask(program: string, args: readonly string[]): Promise<string> {
+async function runForOutput(program: string, args: readonly string[]): Promise<string> {
   try {
     return (await run(program, args, LIMITS)).stdout;
   } catch (cause) {

@@ -15,20 +15,20 @@ export function isLoopback(host: string): boolean {
 export async function ownAddress(host: string): Promise<string> {
   if (isWildcard(host) || isLoopback(host) || (await listenError(host, 0)) === null) return host;
   const { address } = await lookup(host).catch(() => ({ address: host }));
-  const own = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
-  return counterpartOf(address, own);
+  const ownInterfaces = Object.values(networkInterfaces()).flatMap((each) => each ?? []);
+  return localAddressInSubnetOf(address, ownInterfaces);
 }
 
 /**
  * The own address in the narrowest subnet that contains `address`. Without one it is loopback,
  * because any other network might let more people reach the console.
  */
-export function counterpartOf(
+export function localAddressInSubnetOf(
   address: string,
-  own: readonly Pick<NetworkInterfaceInfo, 'cidr'>[],
+  ownInterfaces: readonly Pick<NetworkInterfaceInfo, 'cidr'>[],
 ): string {
   const familyOf = (each: string): 'ipv4' | 'ipv6' => (isIPv6(each) ? 'ipv6' : 'ipv4');
-  const neighbours = own.flatMap(({ cidr }) => {
+  const neighbours = ownInterfaces.flatMap(({ cidr }) => {
     const [host = '', bits] = cidr?.split('/') ?? [];
     // Every interface has a link-local address, so one does not identify a network.
     if (familyOf(host) !== familyOf(address) || host === '' || host.startsWith('fe80:')) return [];

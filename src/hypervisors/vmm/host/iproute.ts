@@ -49,7 +49,7 @@ export interface PortVlans {
 
 const TIMEOUT_MS = 30_000;
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
-const COMPLAINT_MAX = 500;
+const ERROR_TEXT_LENGTH_MAX = 500;
 
 /** Each command's output, or null if it failed. Empty if the shell itself failed. */
 type Outputs = ReadonlyMap<string, string | null>;
@@ -80,7 +80,8 @@ export function run(
       if (cause === null) return resolve(stdout);
       const why = cause.killed
         ? `no end within ${TIMEOUT_MS / 1000} s`
-        : stderr.trim().slice(-COMPLAINT_MAX) || `it ended with ${cause.signal ?? cause.code}`;
+        : stderr.trim().slice(-ERROR_TEXT_LENGTH_MAX) ||
+          `it ended with ${cause.signal ?? cause.code}`;
       reject(new Error(`"${argv.join(' ')}" failed: ${why}`, { cause }));
     });
   });
@@ -163,7 +164,10 @@ export function vlansOf(all: readonly PortVlans[], name: string): readonly VlanR
   }));
 }
 
-export function named(links: readonly Link[], name: string | null | undefined): Link | undefined {
+export function findLinkByName(
+  links: readonly Link[],
+  name: string | null | undefined,
+): Link | undefined {
   return links.find(({ ifname }) => ifname === name);
 }
 

@@ -6,16 +6,16 @@ import type {
   HostNeed,
   InterfaceNeed,
   Need,
-  Occasion,
+  NeedsCheckOccasion,
   UnmetNeed,
 } from '../../../ports/vmm/needs.ts';
-import { judgeNeeds } from '../../../protocols/vmm/admission.ts';
+import { checkUnmetNeeds } from '../../../protocols/vmm/admission.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { filesOpenIn } from '../../image-files.ts';
 import { inodeOf } from '../disks/contents/lost-files.ts';
-import { accountNamed, deniedTo, nameOf } from './account.ts';
+import { accountNamed, findUnwritableFiles, nameOf } from './account.ts';
 import { ownAddress } from './addresses.ts';
-import { type Link, named, readLinks } from './iproute.ts';
+import { findLinkByName, type Link, readLinks } from './iproute.ts';
 import { isPortTaken } from './tcp-ports.ts';
 
 /** Null if the need is met. */
@@ -40,14 +40,17 @@ export function isHostNeed(need: Need): need is HostNeed {
   return KINDS.has(need.kind);
 }
 
-export async function requireNeeds(needs: readonly HostNeed[], occasion: Occasion): Promise<void> {
-  judgeNeeds(await unmetByHost(needs), occasion);
+export async function requireNeeds(
+  needs: readonly HostNeed[],
+  occasion: NeedsCheckOccasion,
+): Promise<void> {
+  checkUnmetNeeds(await unmetByHost(needs), occasion);
 }
 
 export async function unmetByHost(needs: readonly HostNeed[]): Promise<readonly UnmetNeed[]> {
   const hasLinks = needs.some(({ kind }) => kind === 'bridge' || kind === 'interface');
   const links = hasLinks ? await readLinks() : [];
-  return unmetAmong(needs, async (need) => {
+  return findUnmetNeeds(needs, async (need) => {
     if (need.kind === 'file') return findFile(need);
     if (need.kind === 'address') return findAddress(need);
     return need.kind === 'user' ? findUser(need.name) : findInterface(need, links);
@@ -55,7 +58,7 @@ export async function unmetByHost(needs: readonly HostNeed[]): Promise<readonly 
 }
 
 /** Looks for one at a time, so that hung storage blocks only one of Node's threads. */
-export async function unmetAmong<N extends Need>(
+export async function findUnmetNeeds<N extends Need>(
   needs: readonly N[],
   find: (need: N) => Promise<Finding>,
 ): Promise<readonly UnmetNeed[]> {
@@ -75,7 +78,7 @@ export async function unmetAmong<N extends Need>(
 }
 
 async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Finding> {
-  const found = (state: string, hint = FILE_HINTS[use]): Finding => ({
+  const makeFinding = (state: string, hint = FILE_HINTS[use]): Finding => ({
     problem: `the ${use} ${path} ${state}`,
     hint,
   });
@@ -85,17 +88,18 @@ async function findFile({ path, use, writer, openIn }: FileNeed): Promise<Findin
   );
   // On NFS with root_squash, QEMU's user may see what the agent may not.
   if (errno === 'EACCES') return null;
-  if (errno !== null) return found(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
+  if (errno !== null)
+    return makeFinding(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
   const open = openIn === undefined ? null : filesOpenIn(openIn);
   if (open !== null && !open.map(inodeOf).includes(inodeOf(path)))
-    return found('was replaced after QEMU opened it');
+    return makeFinding('was replaced after QEMU opened it');
   const account = writer && process.geteuid?.() === 0 ? await accountNamed(writer) : null;
   if (account === null) return null;
   const { user, group } = account;
   const { groups } = (user.name && (await accountNamed(user.name))) || account;
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
-  if ((await deniedTo(ids, '/', [path])).length === 0) return null;
-  return found(
+  if ((await findUnwritableFiles(ids, '/', [path])).length === 0) return null;
+  return makeFinding(
     `is not writable for QEMU's user ${nameOf(user)}`,
     'Give that user the same number on all hosts, and access to the file.',
   );
@@ -106,7 +110,7 @@ function findInterface({ kind, name, tap }: InterfaceNeed, links: readonly Link[
   if (!links.some(({ ifname, altnames }) => ifname === name || altnames?.includes(name)))
     return { problem: `the ${kind} ${name} is missing`, hint };
   if (tap === undefined) return null;
-  const link = named(links, tap);
+  const link = findLinkByName(links, tap);
   const isConnected = kind === 'bridge' ? link?.master !== undefined : link !== undefined;
   return isConnected ? null : { problem: `the VM's tap ${tap} is no longer on ${name}`, hint };
 }
@@ -118,10 +122,10 @@ async function findAddress({ host, ports }: AddressNeed): Promise<Finding> {
       hint: 'Let the VM listen on an address that every host has, such as 127.0.0.1.',
     };
   }
-  const taken = ports.find((port) => isPortTaken(host, port));
-  if (taken === undefined) return null;
+  const busyPort = ports.find((port) => isPortTaken(host, port));
+  if (busyPort === undefined) return null;
   return {
-    problem: `the TCP port ${taken} is in use`,
+    problem: `the TCP port ${busyPort} is in use`,
     hint: 'Free it, or give the VM another port.',
   };
 }

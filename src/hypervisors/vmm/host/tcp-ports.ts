@@ -9,11 +9,11 @@ const LISTENING = /^ *\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A /gm;
 export function isPortTaken(host: string, port: number): boolean {
   const address = host === 'localhost' ? '127.0.0.1' : host;
   const bytes = isIPv4(address) ? address.split('.').map(Number) : [];
-  const wanted = Buffer.from(bytes.reverse()).toString('hex').toUpperCase();
+  const addressHex = Buffer.from(bytes.reverse()).toString('hex').toUpperCase();
   const isEvery = ['', '0.0.0.0', '::'].includes(address);
   const table = textOf('/proc/net/tcp') + textOf('/proc/net/tcp6');
   return [...table.matchAll(LISTENING)].some(
     ([, found = '', at = '']) =>
-      Number.parseInt(at, 16) === port && (isEvery || found === wanted || /^0+$/.test(found)),
+      Number.parseInt(at, 16) === port && (isEvery || found === addressHex || /^0+$/.test(found)),
   );
 }

@@ -5,9 +5,9 @@
  */
 
 import {
+  attachQemu,
   digestTableOf,
   giveConnection,
-  giveQemu,
   type NativeQemuTarget,
   type NativeRegion,
   openQemuTarget,
@@ -53,7 +53,7 @@ export class QemuFeeder implements Feeder {
   #hasRamEnded = false;
   #isQemuLost = false;
   #connection: DedicatedConnection | null = null;
-  #fed: DigestTable | null = null;
+  #fedDigestTable: DigestTable | null = null;
   #isClosed = false;
 
   constructor(options: FeederOptions, pid: () => number) {
@@ -68,13 +68,13 @@ export class QemuFeeder implements Feeder {
     const ramPages = description.memoryBytes / PAGE_BYTES;
     this.#target = openQemuTarget(
       { listenPath, qemuPath, pid: this.takesPages ? pid() : null, ramPages, digestKey },
-      (event) => this.#whileLinked(() => this.#take(event)),
+      (event) => this.#runOrFailTransfer(() => this.#onTargetEvent(event)),
     );
     const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
     try {
       this.#control = link.receiveBytes(
         { transferId, epoch, connectPath: listenPath, windowBytes },
-        (event) => this.#tell(event),
+        (event) => this.#emit(event),
       );
     } catch (error) {
       // The link to the source has closed.
@@ -89,7 +89,7 @@ export class QemuFeeder implements Feeder {
     const address = ramAddress(pid, memoryBytes);
     if (address === null) return null;
     return (connection) =>
-      this.#whileLinked(() => {
+      this.#runOrFailTransfer(() => {
         // The address is of no use in a replacement QEMU. The source then starts over.
         if (this.#isQemuLost) return connection.close();
         this.#connection = connection;
@@ -97,7 +97,7 @@ export class QemuFeeder implements Feeder {
       });
   }
 
-  say(bytes: Uint8Array): void {
+  sendToSource(bytes: Uint8Array): void {
     this.#options.incoming.onReturn(bytes);
   }
 
@@ -111,29 +111,29 @@ export class QemuFeeder implements Feeder {
 
   replace(qemuPath: string): void {
     this.#loseQemu();
-    if (giveQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null)) return;
+    if (attachQemu(this.#target, qemuPath, this.takesPages ? this.#pid() : null)) return;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {
       hint: 'Start the migration again.',
     });
   }
 
   fedDigests(): DigestTable | null {
-    const table = this.#fed === null ? this.#target.fed() : null;
-    if (table !== null) this.#fed = digestTableOf(table);
-    return this.#fed;
+    const table = this.#fedDigestTable === null ? this.#target.fed() : null;
+    if (table !== null) this.#fedDigestTable = digestTableOf(table);
+    return this.#fedDigestTable;
   }
 
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#fed = null;
+    this.#fedDigestTable = null;
     this.#control.close();
     this.#pages?.receiver.close();
     this.#pages?.region.close();
     this.#target.close();
   }
 
-  #tell(event: ByteReceiveEvent): void {
+  #emit(event: ByteReceiveEvent): void {
     if (!this.#isClosed) this.#options.onEvent(event);
   }
 
@@ -142,17 +142,17 @@ export class QemuFeeder implements Feeder {
    * once the link to the source has closed, because the received pages can then no longer be
    * queried.
    */
-  #whileLinked(work: () => void): void {
+  #runOrFailTransfer(work: () => void): void {
     if (this.#isClosed) return;
     try {
       work();
     } catch (error) {
       if (!(error instanceof DwcpError)) throw error;
-      this.#tell({ type: 'failed', error });
+      this.#emit({ type: 'failed', error });
     }
   }
 
-  #take(event: QemuTargetEvent): void {
+  #onTargetEvent(event: QemuTargetEvent): void {
     switch (event.type) {
       case 'passThrough':
       case 'dedicated':
@@ -167,7 +167,7 @@ export class QemuFeeder implements Feeder {
         this.#loseQemu();
         return this.#options.onLost();
       case 'unplaced':
-        throw unplaced(event.message);
+        throw pageWriteError(event.message);
       case 'failed':
         throw protocolViolation(`invalid migration stream from the source: ${event.message}`);
     }
@@ -182,9 +182,9 @@ export class QemuFeeder implements Feeder {
       { transferId: pagesTransferId(transferId), epoch, digestKey, region },
       ({ error }) => {
         const isOfRam = error.code === 'ERR_DWCP_STORAGE';
-        this.#tell({
+        this.#emit({
           type: 'failed',
-          error: isOfRam ? unplaced(error.message.replace(/^.*: /, '')) : error,
+          error: isOfRam ? pageWriteError(error.message.replace(/^.*: /, '')) : error,
         });
       },
     );
@@ -198,14 +198,14 @@ export class QemuFeeder implements Feeder {
     if (this.#pages === null) return;
     const { receiver, firstRamPage } = this.#pages;
     if (!receiver.isWritten?.(this.#target.lastSequence())) {
-      setTimeout(() => this.#whileLinked(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
+      setTimeout(() => this.#runOrFailTransfer(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
       return;
     }
     this.#target.finish();
     if (firstRamPage === null) return;
     // A page that arrives from now on no longer reaches QEMU.
     const table = receiver.digestTable({ isFinal: true });
-    this.#fed = (firstPage, pageCount) => table(firstRamPage + firstPage, pageCount);
+    this.#fedDigestTable = (firstPage, pageCount) => table(firstRamPage + firstPage, pageCount);
   }
 
   #loseQemu(): void {
@@ -223,7 +223,7 @@ function firstPageOf(ramBytes: number, blockBytes: readonly number[]): number | 
   return at < 0 || at !== blockBytes.lastIndexOf(ramBytes) ? null : bytesBefore(at) / PAGE_BYTES;
 }
 
-function unplaced(why: string): DwcpError {
+function pageWriteError(why: string): DwcpError {
   const what = `cannot write the pages of the migration stream into the destination QEMU: ${why}`;
   return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: "Check the destination's free memory, and its kernel log for an out-of-memory kill.",

@@ -1,7 +1,7 @@
 /** Finds the RAM blocks of a VM whose memory is split into NUMA nodes. */
 import { fieldsOf, listOf, numberOf } from '../../../protocols/vmm/answers.ts';
 import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
-import type { QmpAsker } from '../qmp.ts';
+import type { QmpClient } from '../qmp.ts';
 
 export interface NumaBlock {
   /** The block's name in QEMU's migration stream. */
@@ -18,7 +18,7 @@ const HOST_ADDRESS = /\((\S+)\) is (0x[0-9a-f]+)/;
 
 /** Empty unless several blocks make up the VM's base memory, and each of them is found. */
 export async function findNumaBlocks(
-  qmp: QmpAsker,
+  qmp: QmpClient,
   memoryBytes: number,
 ): Promise<readonly NumaBlock[]> {
   const backends = listOf(await qmp.ask('query-memdev'));

@@ -12,7 +12,7 @@ import {
 } from '../../../native.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { ByteSender, PageSender } from '../../../ports/transport.ts';
-import type { Carried, Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
+import type { Carrier, CarrierCounters, CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
@@ -37,7 +37,7 @@ export class PageCarrier implements Carrier {
   readonly #source: NativeQemuSource;
   /** Null until QEMU has listed its RAM blocks, and if its stream cannot be parsed. */
   #pages: PageSender | null = null;
-  #onCarried: (() => void) | null = null;
+  #onDelivered: (() => void) | null = null;
   #isClosed = false;
 
   constructor(options: CarrierOptions, qemu: SourceQemu, digestKey: DigestKey) {
@@ -49,14 +49,14 @@ export class PageCarrier implements Carrier {
     this.#control = link.sendBytes(
       { transferId, epoch, listenPath: controlPath, windowBytes: WINDOW_BYTES },
       (event) => {
-        if (event.type === 'failed') this.#failed(event.error);
+        if (event.type === 'failed') this.#reportFailure(event.error);
       },
     );
     const blockBytesMin = Math.min(BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
       this.#source = openQemuSource(
         { listenPath, controlPath, blockBytesMin, firstBlocks: ramBlocks, stagingBytes },
-        (event) => this.#happened(event),
+        (event) => this.#onSourceEvent(event),
       );
     } catch (error) {
       this.#control.close();
@@ -64,7 +64,7 @@ export class PageCarrier implements Carrier {
     }
   }
 
-  counters(): Carried {
+  counters(): CarrierCounters {
     const { wireBytes, ackedBytes } = this.#control.counters();
     if (this.#pages === null) return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
     const { pendingPages, ...pages } = this.#pages.counters();
@@ -79,15 +79,16 @@ export class PageCarrier implements Carrier {
   writeReturn(bytes: Uint8Array): void {
     if (this.#isClosed) return;
     const isFramed = this.#pages !== null && this.#options.stagingBytes;
-    for (const reply of isFramed ? repliesIn(bytes) : [bytes]) this.#control.writeReturn(reply);
+    for (const reply of isFramed ? extractReplies(bytes) : [bytes])
+      this.#control.writeReturn(reply);
   }
 
   setReading(reading: boolean): void {
     this.#source.setReading(reading);
   }
 
-  whenCarried(done: () => void): void {
-    this.#onCarried = done;
+  whenDelivered(done: () => void): void {
+    this.#onDelivered = done;
     this.#source.awaitCarried();
   }
 
@@ -99,24 +100,24 @@ export class PageCarrier implements Carrier {
     this.#pages?.close();
   }
 
-  #happened(event: QemuSourceEvent): void {
+  #onSourceEvent(event: QemuSourceEvent): void {
     if (this.#isClosed) return;
     switch (event.type) {
       case 'pages': {
         const opened = attempt(() => this.#sendPages());
-        return opened.ok ? undefined : this.#failed(opened.error);
+        return opened.ok ? undefined : this.#reportFailure(opened.error);
       }
       case 'passThrough':
         return;
       case 'carried': {
-        const done = this.#onCarried;
-        this.#onCarried = null;
+        const done = this.#onDelivered;
+        this.#onDelivered = null;
         return done?.();
       }
       case 'written':
         return this.#options.onWritten();
       case 'failed':
-        return this.#failed(unparsable(event.message));
+        return this.#reportFailure(unparsableStreamError(event.message));
     }
   }
 
@@ -129,7 +130,7 @@ export class PageCarrier implements Carrier {
       this.#pages = link.sendPages(
         { ...transfer, digestKey: this.#digestKey, profile, region },
         (event) => {
-          if (event.type === 'failed') this.#failed(event.error);
+          if (event.type === 'failed') this.#reportFailure(event.error);
         },
       );
     } finally {
@@ -148,7 +149,7 @@ export class PageCarrier implements Carrier {
     return address === null ? null : openProcessRam(pid, address, memoryBytes);
   }
 
-  #failed(error: DwcpError): void {
+  #reportFailure(error: DwcpError): void {
     if (!this.#isClosed) this.#options.onFailure(error);
   }
 }
@@ -157,7 +158,7 @@ export class PageCarrier implements Carrier {
  * A destination that buffers pages sends whole frames: u8 kind, be16 length, data. Kind 0 holds
  * QEMU's replies, and the others report on the buffer.
  */
-function* repliesIn(frames: Uint8Array): Iterable<Uint8Array> {
+function* extractReplies(frames: Uint8Array): Iterable<Uint8Array> {
   for (let rest = frames; rest.length > 0; ) {
     const [kind, high = 0, low = 0] = rest;
     const end = 3 + high * 256 + low;
@@ -166,7 +167,7 @@ function* repliesIn(frames: Uint8Array): Iterable<Uint8Array> {
   }
 }
 
-function unparsable(why: string): DwcpError {
+function unparsableStreamError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_PROTOCOL', `cannot parse QEMU's migration stream: ${why}`, {
     hint: 'This QEMU may have a migration feature enabled that dwcp does not support. Check its migration capabilities, and report its version.',
   });

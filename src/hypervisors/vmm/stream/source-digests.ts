@@ -2,12 +2,12 @@
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
 import { openRamDigests, type QemuRam } from '../digests/ram-digests.ts';
-import type { QmpAsker } from '../qmp.ts';
+import type { QmpClient } from '../qmp.ts';
 import { findNumaBlocks } from './numa-blocks.ts';
 
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRam, 'pid' | 'memoryBytes'>,
-  qmp: QmpAsker,
+  qmp: QmpClient,
   key: DigestKey,
 ): Promise<MemoryDigests> {
   const [sizes, hasBalloon, nodes] = await Promise.all([

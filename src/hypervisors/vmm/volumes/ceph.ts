@@ -4,18 +4,18 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { FoundVolume } from '../../../ports/volumes.ts';
-import { isBelow } from '../../../protocols/vmm/allow-list.ts';
+import { isInsideDirectories } from '../../../protocols/vmm/allow-list.ts';
 import type { CephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
-import { OneAtATime } from './one-at-a-time.ts';
+import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
 const PROGRAM = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
 );
-const ANSWER_WITHIN_MS = 5_000;
+const ANSWER_TIMEOUT_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
 const NO_SNAPSHOT = 2n ** 64n - 2n;
 
-const perCluster = new OneAtATime();
+const clusterQueues = new KeyedSerialQueue();
 
 export interface CephAccess {
   readonly qemu?: QemuBinary | undefined;
@@ -28,26 +28,30 @@ export async function findCephImage(
   image: CephImage,
   access: CephAccess,
 ): Promise<FoundVolume | null> {
-  const said = mayRead(image.conf, access) ? await ask(image, access).catch(() => '') : '';
-  if (said === 'missing') return null;
-  const issued = /^[\da-f-]{36}:\d+:\w+$/.test(said) ? [`rbd:${said}:${NO_SNAPSHOT}`] : [];
+  const output = mayRead(image.conf, access)
+    ? await runCephProgram(image, access).catch(() => '')
+    : '';
+  if (output === 'missing') return null;
+  const issued = /^[\da-f-]{36}:\d+:\w+$/.test(output) ? [`rbd:${output}:${NO_SNAPSHOT}`] : [];
   const identity = { isDevice: true, issued, inode: null, probe: null };
   return { identity, localId: JSON.stringify(image), probes: null, label: '' };
 }
 
 /** Another host names the file. Without `qemu.allow.paths`, it can make QEMU read any file anyway. */
 function mayRead(conf: string, { qemu, trustedFiles = [] }: CephAccess): boolean {
-  return conf === '' || !qemu?.allow?.paths || isBelow(conf, ['/etc/ceph', ...trustedFiles]);
+  return (
+    conf === '' || !qemu?.allow?.paths || isInsideDirectories(conf, ['/etc/ceph', ...trustedFiles])
+  );
 }
 
-async function ask(
+async function runCephProgram(
   { user, conf, monitors, pool, namespace, image }: CephImage,
   { qemu }: CephAccess,
 ): Promise<string> {
   const args = [user, conf, monitors, pool, namespace, image];
   // The time in the queue counts, so that a cluster that hangs delays each caller only once.
-  const signal = AbortSignal.timeout(ANSWER_WITHIN_MS);
-  return await perCluster.run(`${conf} ${monitors}`, async () => {
+  const signal = AbortSignal.timeout(ANSWER_TIMEOUT_MS);
+  return await clusterQueues.run(`${conf} ${monitors}`, async () => {
     signal.throwIfAborted();
     const env = { ...process.env, ...qemu?.env };
     return (await promisify(execFile)(PROGRAM, args, { env, signal })).stdout;

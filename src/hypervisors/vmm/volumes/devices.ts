@@ -22,7 +22,7 @@ export async function issuedNames(link: string, sysfs = '/sys'): Promise<readonl
   if (rbd !== undefined) return cephNames(join(sysfs, 'bus/rbd/devices', rbd));
   const wwid = (await attribute(node, 'wwid')) || (await attribute(node, 'device/wwid'));
   if (wwid !== '') return UNIQUE_WWID.test(wwid) && !TGT_DEFAULT.test(wwid) ? [`wwid:${wwid}`] : [];
-  const part = await stackedPart(node);
+  const part = await stackedDeviceSuffix(node);
   if (part === null) return [];
   const lower = (await readdir(join(node, 'slaves')).catch(nullUnlessFailed)) ?? [];
   const below = await Promise.all(
@@ -42,7 +42,7 @@ export async function labelOf(node: string): Promise<string> {
 }
 
 /** See `FoundVolume.writes`. */
-export async function writesTo(node: string): Promise<string | undefined> {
+export async function readWriteCounters(node: string): Promise<string | undefined> {
   const counters = (await attribute(node, 'stat')).split(/\s+/);
   const [written, discarded] = [counters[6], counters[13]];
   // A device that a VM has run on counts nothing only if its statistics are turned off.
@@ -53,16 +53,16 @@ export async function writesTo(node: string): Promise<string | undefined> {
 /** The file that a loop device shows in full. Null for other devices, and if it is out of sight. */
 export async function loopFile(node: string): Promise<string | null> {
   const file = await attribute(node, 'loop/backing_file');
-  const found = await stat(file).catch(nullUnlessFailed);
+  const stats = await stat(file).catch(nullUnlessFailed);
   const sectors = Number(await attribute(node, 'size'));
-  return found?.isFile() && Math.floor(found.size / SECTOR_BYTES) === sectors ? file : null;
+  return stats?.isFile() && Math.floor(stats.size / SECTOR_BYTES) === sectors ? file : null;
 }
 
 /**
  * What a stacked device adds to the names of those below it. LVM's UUID alone would not do, because
  * a clone of the disk keeps it. Null for other kinds, such as DRBD, which is shared above local disks.
  */
-async function stackedPart(node: string): Promise<string | null> {
+async function stackedDeviceSuffix(node: string): Promise<string | null> {
   const uuid = await attribute(node, 'dm/uuid');
   if (uuid.startsWith('mpath-')) return '';
   if (uuid.startsWith('LVM-')) return `/${uuid}`;

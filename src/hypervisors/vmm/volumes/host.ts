@@ -12,12 +12,12 @@ import type { Completion } from '../../../util/errors.ts';
 import { complete } from '../../../util/promised.ts';
 import { nullUnlessFailed } from '../../failed-reads.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
-import { issuedNames, labelOf, loopFile, writesTo } from './devices.ts';
-import { OneAtATime } from './one-at-a-time.ts';
+import { issuedNames, labelOf, loopFile, readWriteCounters } from './devices.ts';
+import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 import { hasProbe, inodeOf, readProbes, writeProbe } from './probes.ts';
 import { sampleVolume } from './samples.ts';
 
-interface Resolved {
+interface ResolvedVolume {
   readonly path: string;
   readonly localId: string;
   /** A block device's directory in sysfs. Null for a file. */
@@ -25,7 +25,7 @@ interface Resolved {
 }
 
 /** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
-const perStorage = new OneAtATime();
+const storageQueues = new KeyedSerialQueue();
 
 export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
   const mounts = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
@@ -34,30 +34,31 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
     machine: `${kernelBootId()} ${mounts}`,
     find: (file, done) => {
       const image = cephImageOf(file);
-      if (image === null) return onVolume(file, find, done);
+      if (image === null) return runOnVolume(file, find, done);
       complete(() => findCephImage(image, ceph), done);
     },
-    isUnchanged: (file, known, done) =>
+    isUnchanged: (file, knownFile, done) =>
       complete(
-        () => perStorage.run(storageOf(file), () => isUnchanged(file, known)).catch(() => false),
+        () =>
+          storageQueues.run(storageOf(file), () => isUnchanged(file, knownFile)).catch(() => false),
         done,
       ),
     writeProbe: (file, purpose, done) =>
-      onVolume(
+      runOnVolume(
         file,
         async ({ path, node }) => (node ? null : writeProbe(path, purpose).catch(() => null)),
         done,
       ),
-    sample: (file, depth, done) => onVolume(file, ({ path }) => sampleVolume(path, depth), done),
+    sample: (file, depth, done) => runOnVolume(file, ({ path }) => sampleVolume(path, depth), done),
   };
 }
 
-function onVolume<T>(
+function runOnVolume<T>(
   file: string,
-  work: (volume: Resolved) => Promise<T | null>,
+  work: (volume: ResolvedVolume) => Promise<T | null>,
   done: Completion<T | null>,
 ): void {
-  const working = perStorage.run(storageOf(file), () =>
+  const working = storageQueues.run(storageOf(file), () =>
     resolve(file).then((volume) => volume && work(volume)),
   );
   // A volume whose storage fails is not missing, and must not slip past its checks as if it were.
@@ -74,18 +75,18 @@ async function isUnchanged(file: string, { localId, probe }: KnownFile): Promise
   return `${dev} ${ino}` === localId && (probe === null || hasProbe(file, probe));
 }
 
-async function resolve(file: string): Promise<Resolved | null> {
+async function resolve(file: string): Promise<ResolvedVolume | null> {
   if (!file.startsWith('/')) return null;
-  const found = await stat(file, { bigint: true });
+  const stats = await stat(file, { bigint: true });
   const path = await realpath(file);
-  if (found.isFile()) return { path, localId: `${found.dev} ${found.ino}`, node: null };
-  if (!found.isBlockDevice()) return null;
-  const { rdev } = found;
+  if (stats.isFile()) return { path, localId: `${stats.dev} ${stats.ino}`, node: null };
+  if (!stats.isBlockDevice()) return null;
+  const { rdev } = stats;
   const numbers = `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
   return { path, localId: numbers, node: `/sys/dev/block/${numbers}` };
 }
 
-async function find({ path, localId, node }: Resolved): Promise<FoundVolume> {
+async function find({ path, localId, node }: ResolvedVolume): Promise<FoundVolume> {
   if (node === null) {
     const identity = { isDevice: false, issued: [], inode: await inodeOf(path), probe: null };
     return { identity, localId, probes: await readProbes(path), label: '' };
@@ -98,6 +99,6 @@ async function find({ path, localId, node }: Resolved): Promise<FoundVolume> {
     localId,
     probes: null,
     label: await labelOf(node),
-    writes: await writesTo(node),
+    writes: await readWriteCounters(node),
   };
 }

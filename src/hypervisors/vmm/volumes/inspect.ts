@@ -39,12 +39,12 @@ export function* identify(
 ): Steps<readonly NamedVolume[]> {
   const volumes: NamedVolume[] = [];
   for (const file of new Set(files)) {
-    const found = yield* findVolume(host, file);
-    if (found === null) continue;
+    const foundVolume = yield* findVolume(host, file);
+    if (foundVolume === null) continue;
     const probe = purpose
       ? yield* call<string | null>((done) => host.writeProbe(file, purpose, done))
       : null;
-    volumes.push({ file, identity: { ...found.identity, probe } });
+    volumes.push({ file, identity: { ...foundVolume.identity, probe } });
   }
   return volumes;
 }

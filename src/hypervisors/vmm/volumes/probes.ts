@@ -9,10 +9,10 @@ import { type FileHandle, rename, rm, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ProbePurpose, VolumeIdentity } from '../../../ports/volumes.ts';
 import { mountOf, withFile } from '../../image-files.ts';
-import { OneAtATime } from './one-at-a-time.ts';
+import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
 /** Per purpose. Older tokens serve concurrent dry runs, and a log that lacks the newest. */
-const TOKENS_KEPT = 32;
+const TOKENS_PER_PURPOSE_MAX = 32;
 const BYTES_MAX = 4096;
 const NO_INODE = '-';
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
@@ -26,7 +26,7 @@ const UNSTABLE_INODES = {
   exfat: 0x2011bab0,
 };
 
-const writes = new OneAtATime();
+const writes = new KeyedSerialQueue();
 
 export async function inodeOf(file: string): Promise<VolumeIdentity['inode']> {
   if (!(await hasStableInodes(file))) return null;
@@ -38,8 +38,8 @@ export async function inodeOf(file: string): Promise<VolumeIdentity['inode']> {
 export async function readProbes(image: string): Promise<readonly string[] | null> {
   // A file that is mounted by itself has nothing to do with its neighbours. Opening the directory
   // also makes an NFS client forget that the probe was absent.
-  const [directory, own] = [await mountOf(dirname(image)), await mountOf(image)];
-  if (directory !== null && own !== null && directory !== own) return null;
+  const [directory, imageMount] = [await mountOf(dirname(image)), await mountOf(image)];
+  if (directory !== null && imageMount !== null && directory !== imageMount) return null;
   return withFile(probeOf(image), READ_FLAGS, async (probe) => {
     const [written, ...tokens] = await linesOf(probe);
     const actual = await inodeLine(probe, image);
@@ -72,7 +72,9 @@ async function addToken(image: string, purpose: ProbePurpose): Promise<string | 
   const before = await readProbes(image);
   if (before === null) return null;
   const token = `${purpose}-${randomBytes(16).toString('hex')}`;
-  const displaced = before.filter((each) => each.startsWith(purpose)).slice(TOKENS_KEPT - 1);
+  const displaced = before
+    .filter((each) => each.startsWith(purpose))
+    .slice(TOKENS_PER_PURPOSE_MAX - 1);
   const tokens = [token, ...before.filter((each) => !displaced.includes(each))];
   const draft = join(dirname(image), `.dwcp-${token}`);
   try {

@@ -29,7 +29,7 @@ const samples = z.object({ summary: text, isBlank: z.boolean() }).nullable();
 const sourcesSchema = z.array(namedVolumeSchema.and(z.object({ samples }))).max(VOLUMES_MAX);
 
 /** Empty if the source runs an older release. */
-export function sourceVolumesIn({ launch }: GuestDescription): readonly SourceVolume[] {
+export function parseSourceVolumes({ launch }: GuestDescription): readonly SourceVolume[] {
   const { data } = sourcesSchema.safeParse(launch[SOURCE_VOLUMES] ?? []);
   if (data !== undefined) return data;
   throw protocolViolation("the source sent an invalid list of the VM's volumes");

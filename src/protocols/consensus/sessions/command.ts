@@ -34,7 +34,7 @@ const RUN = 1;
 const CLOSE = 2;
 const U64_BYTES = 8;
 const RUN_HEADER_BYTES = 1 + 3 * U64_BYTES;
-const HIGH = 2 ** 32;
+const HIGH_WORD_FACTOR = 2 ** 32;
 export const NONCE_BYTES = 16;
 
 /** Returns the `data` to propose for a {@link SessionMachine}. */
@@ -91,7 +91,7 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
 /**
  * Returns the sequence number if `bytes` is a `run` command of `session`, without a full decode.
  */
-export function sequenceIn(session: number, bytes: Uint8Array): number | null {
+export function peekSequence(session: number, bytes: Uint8Array): number | null {
   if (bytes[0] !== RUN || bytes.length < RUN_HEADER_BYTES) return null;
   return getU64(bytes, 1) === session ? getU64(bytes, 9) : null;
 }
@@ -101,7 +101,7 @@ export const SESSION_OVERHEAD_BYTES: number = RUN_HEADER_BYTES;
 
 export function putU64(bytes: Uint8Array, at: number, value: number): void {
   assertSafeInteger(value, 'a number in a session command');
-  putU32(bytes, at, Math.floor(value / HIGH));
+  putU32(bytes, at, Math.floor(value / HIGH_WORD_FACTOR));
   putU32(bytes, at + 4, value);
 }
 
@@ -116,7 +116,7 @@ function putU32(bytes: Uint8Array, at: number, value: number): void {
 
 export function getU64(bytes: Uint8Array, at: number): number | null {
   if (at + U64_BYTES > bytes.length) return null;
-  const value = getU32(bytes, at) * HIGH + getU32(bytes, at + 4);
+  const value = getU32(bytes, at) * HIGH_WORD_FACTOR + getU32(bytes, at + 4);
   return Number.isSafeInteger(value) ? value : null;
 }
 

@@ -29,7 +29,7 @@ export interface SessionLimits {
 interface Session {
   readonly id: number;
   /** Index of the last log entry that used this session. */
-  usedAt: number;
+  lastUsedIndex: number;
   answeredThrough: number;
   readonly answers: Map<number, Uint8Array>;
 }
@@ -58,15 +58,15 @@ export class SessionTable {
     if (command.kind === 'open') return this.#open(index);
     const session = this.#sessions.get(command.session);
     if (session === undefined) return { kind: 'unknownSession' };
-    session.usedAt = index;
+    session.lastUsedIndex = index;
     if (command.kind === 'close') {
       this.#sessions.delete(session.id);
       return { kind: 'closed' };
     }
     this.#forgetAnswered(session, command.answeredThrough);
     const { sequence } = command;
-    const known = session.answers.get(sequence);
-    if (known !== undefined) return { kind: 'ran', answer: known, repeated: true };
+    const cachedAnswer = session.answers.get(sequence);
+    if (cachedAnswer !== undefined) return { kind: 'ran', answer: cachedAnswer, repeated: true };
     if (sequence <= session.answeredThrough) return { kind: 'alreadyAnswered' };
     if (session.answers.size >= this.#limits.answersPerSession) return { kind: 'windowFull' };
     const answer = run(command.command);
@@ -79,7 +79,7 @@ export class SessionTable {
     if (this.#sessions.size >= this.#limits.sessions) this.#evict();
     this.#sessions.set(index, {
       id: index,
-      usedAt: index,
+      lastUsedIndex: index,
       answeredThrough: 0,
       answers: new Map(),
     });
@@ -89,7 +89,7 @@ export class SessionTable {
   #evict(): void {
     let oldest: Session | null = null;
     for (const session of this.#sessions.values()) {
-      if (oldest === null || session.usedAt < oldest.usedAt) oldest = session;
+      if (oldest === null || session.lastUsedIndex < oldest.lastUsedIndex) oldest = session;
     }
     if (oldest !== null) this.#sessions.delete(oldest.id);
   }
@@ -105,29 +105,29 @@ export class SessionTable {
 
   /** Sorts everything, so that replicas with the same history produce the same bytes. */
   encode(): Uint8Array {
-    const parts: Uint8Array[] = [numbers(this.#sessions.size)];
+    const parts: Uint8Array[] = [encodeNumbers(this.#sessions.size)];
     for (const session of [...this.#sessions.values()].sort((a, b) => a.id - b.id)) {
-      const { id, usedAt, answeredThrough, answers } = session;
-      parts.push(numbers(id, usedAt, answeredThrough, answers.size));
+      const { id, lastUsedIndex, answeredThrough, answers } = session;
+      parts.push(encodeNumbers(id, lastUsedIndex, answeredThrough, answers.size));
       for (const [sequence, answer] of [...answers].sort(([a], [b]) => a - b)) {
-        parts.push(numbers(sequence, answer.length), answer);
+        parts.push(encodeNumbers(sequence, answer.length), answer);
       }
     }
-    return joined(parts);
+    return concatBytes(parts);
   }
 
   /** Replaces the whole table. `bytes` must come from `encode`. */
   restore(bytes: Uint8Array): void {
     const reader = new Reader(bytes);
     const sessions: Map<number, Session> = new Map();
-    for (let left = reader.number(); left > 0; left -= 1) {
+    for (let remaining = reader.number(); remaining > 0; remaining -= 1) {
       const [id, usedAt, answeredThrough] = [reader.number(), reader.number(), reader.number()];
       const answers: Map<number, Uint8Array> = new Map();
       for (let more = reader.number(); more > 0; more -= 1) {
         const sequence = reader.number();
         answers.set(sequence, reader.bytes(reader.number()));
       }
-      sessions.set(id, { id, usedAt, answeredThrough, answers });
+      sessions.set(id, { id, lastUsedIndex: usedAt, answeredThrough, answers });
     }
     assert(reader.isAtEnd, 'a session table has no trailing bytes');
     this.#sessions = sessions;
@@ -160,13 +160,13 @@ class Reader {
   }
 }
 
-function numbers(...values: readonly number[]): Uint8Array {
+function encodeNumbers(...values: readonly number[]): Uint8Array {
   const bytes = new Uint8Array(values.length * U64_BYTES);
   for (const [at, value] of values.entries()) putU64(bytes, at * U64_BYTES, value);
   return bytes;
 }
 
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
+export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {

@@ -10,9 +10,9 @@ import {
 } from '../../../ports/libvirt/daemon.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isBelow, pathRefusal, refusal } from '../../vmm/allow-list.ts';
+import { isInsideDirectories, pathRefusal, refusal } from '../../vmm/allow-list.ts';
 import { attributeAt, descendants, find, findAll } from '../xml.ts';
-import { FEATURES, liftsProfile } from './features.ts';
+import { disablesSecurityProfile, FEATURES } from './features.ts';
 import {
   DEVICES,
   DOMAIN_TYPE,
@@ -33,11 +33,11 @@ export interface NamedPath {
 }
 
 const CEPH_CONFIGURATION = '/etc/ceph/ceph.conf';
-const IMAGES = ['/var/lib/libvirt/images', '/var/lib/libvirt/boot'];
-const BUILT_IN: Readonly<Record<PathUse, readonly string[]>> = {
-  image: IMAGES,
-  nvram: [...IMAGES, '/var/lib/libvirt/qemu/nvram'],
-  firmware: [...IMAGES, '/usr/share', '/usr/lib/ipxe'],
+const IMAGE_DIRECTORIES = ['/var/lib/libvirt/images', '/var/lib/libvirt/boot'];
+const DEFAULT_DIRECTORIES: Readonly<Record<PathUse, readonly string[]>> = {
+  image: IMAGE_DIRECTORIES,
+  nvram: [...IMAGE_DIRECTORIES, '/var/lib/libvirt/qemu/nvram'],
+  firmware: [...IMAGE_DIRECTORIES, '/usr/share', '/usr/lib/ipxe'],
   output: ['/var/log/libvirt/qemu', '/var/lib/libvirt/qemu/channel', '/run/libvirt/qemu/channel'],
 };
 /** libvirtd runs in `/`, so these name a file even without a slash. */
@@ -61,15 +61,15 @@ export function checkDomainXml(
   const check = (
     place: string,
     root: XmlElement,
-    known: Readonly<Record<string, Section>>,
+    knownSections: Readonly<Record<string, Section>>,
   ): void => {
     if (policy.unchecked?.includes(place)) return;
     const refuse = (what: string): never => {
       throw refusal(id.name, what, `add "${place}" to libvirt.allow.unchecked`);
     };
-    const section = Object.hasOwn(known, root.name) ? known[root.name] : undefined;
+    const section = Object.hasOwn(knownSections, root.name) ? knownSections[root.name] : undefined;
     const values = section
-      ? valuesOf(root, section, refuse)
+      ? collectRuledValues(root, section, refuse)
       : (firmwareFiles(root) ?? refuse(`<${root.name}>`));
     for (const value of values) paths.push(...checkValue(value, id.name, policy, refuse));
     checkFeatures(root, id.name, policy);
@@ -89,9 +89,9 @@ export function checkDomainXml(
   return paths;
 }
 
-interface Value {
+interface RuledValue {
   /** As the user would find it in the XML. */
-  readonly shown: string;
+  readonly displayName: string;
   readonly value: string;
   readonly rule: Rule;
 }
@@ -99,32 +99,36 @@ interface Value {
 type Refuse = (what: string) => never;
 
 /** Returns the values that have a rule, and refuses any other that could name a file. */
-function valuesOf(root: XmlElement, { elements, rules }: Section, refuse: Refuse): Value[] {
-  const values: Value[] = [];
+function collectRuledValues(
+  root: XmlElement,
+  { elements, rules }: Section,
+  refuse: Refuse,
+): RuledValue[] {
+  const values: RuledValue[] = [];
   for (const one of descendants(root)) {
     const { name, attributes, text, tail } = one;
     const isKnown = one === root || elements === 'any' || elements.includes(name);
     // libvirt ignores prefixes in places, and joins the pieces of a text.
     const isPlain = !name.includes(':') && !tail && !(text !== '' && one.children.length > 0);
     if (!isKnown || !isPlain) refuse(`<${name}> in <${root.name}>`);
-    const odd = oddity(one);
-    if (odd !== null) refuse(odd);
+    const unsafeReason = unsafeAttributeReason(one);
+    if (unsafeReason !== null) refuse(unsafeReason);
     values.push(...impliedServers(one, refuse));
     const pairs = [...Object.entries(attributes), ...(text === '' ? [] : [['', text] as const])];
     for (const [attribute, value] of pairs) {
       const key = attribute === '' ? name : `${name}@${attribute}`;
-      const shown =
+      const displayName =
         attribute === '' ? `<${name}>${value}</${name}>` : `<${name} ${attribute}='${value}'>`;
       const isPty = root.attributes['type'] === 'pty' && key === 'source@path';
       const rule = isPty ? /^\/dev\/pts\/\d+$/ : ruleOf(rules, key, one);
-      if (rule !== undefined) values.push({ shown, value, rule });
+      if (rule !== undefined) values.push({ displayName, value, rule });
       else if (
         value.includes('/') ||
         PATH_ATTRIBUTE.test(attribute) ||
         /:|^xmlns$/.test(attribute)
       ) {
         // <boot dev='hd'/> names a kind of device.
-        if (key !== 'boot@dev') refuse(shown);
+        if (key !== 'boot@dev') refuse(displayName);
       }
     }
   }
@@ -145,9 +149,14 @@ function ruleOf(
 }
 
 /** What is dangerous by an attribute that is missing, or by a combination of them. */
-function oddity(part: XmlElement): string | null {
+function unsafeAttributeReason(part: XmlElement): string | null {
   const { type, model } = part.attributes;
-  if (part.name === 'seclabel' && type === 'none' && model !== 'none' && !liftsProfile(part))
+  if (
+    part.name === 'seclabel' &&
+    type === 'none' &&
+    model !== 'none' &&
+    !disablesSecurityProfile(part)
+  )
     return 'a <seclabel> that turns confinement off';
   // There they would configure the host's end of a tap.
   if (part.name === 'source' && find(part, 'ip') !== undefined) return '<ip> in <source>';
@@ -155,28 +164,28 @@ function oddity(part: XmlElement): string | null {
 }
 
 /** A Ceph disk without a server uses those of a configuration file, which then stands for them. */
-function impliedServers(layer: XmlElement, refuse: Refuse): Value[] {
+function impliedServers(layer: XmlElement, refuse: Refuse): RuledValue[] {
   const isLayer = layer.name === 'disk' || layer.name === 'backingStore';
   if (!isLayer || layer.attributes['type'] !== 'network') return [];
   return findAll(layer, 'source').flatMap((source) => {
     if (find(source, 'host') !== undefined) return [];
     if (source.attributes['protocol'] !== 'rbd') refuse('a network disk that names no server');
     const value = attributeAt(source, 'config', 'file') ?? CEPH_CONFIGURATION;
-    return { shown: `a Ceph disk on the servers of ${value}`, value, rule: 'server' };
+    return { displayName: `a Ceph disk on the servers of ${value}`, value, rule: 'server' };
   });
 }
 
 /** The files of a `<qemu:commandline>` that only has `-fw_cfg`, as for Ignition. Null for all else. */
-function firmwareFiles({ name, children }: XmlElement): Value[] | null {
+function firmwareFiles({ name, children }: XmlElement): RuledValue[] | null {
   const isPlain = (arg: XmlElement): boolean =>
     arg.name === 'qemu:arg' && Object.keys(arg.attributes).join() === 'value';
   if (name !== 'qemu:commandline' || !children.every(isPlain)) return null;
   const args = children.map(({ attributes }) => attributes['value']);
-  const files: Value[] = [];
+  const files: RuledValue[] = [];
   for (let at = 0; at < args.length; at += 2) {
     const value = /^(?:name=)?opt\/[\w./-]+,file=([^,]+)$/.exec(args[at + 1] ?? '')?.[1];
     if (args[at] !== '-fw_cfg' || value === undefined) return null;
-    files.push({ shown: value, value, rule: 'image' });
+    files.push({ displayName: value, value, rule: 'image' });
   }
   return files;
 }
@@ -191,25 +200,26 @@ function checkFeatures(section: XmlElement, vm: string, { features = [] }: Libvi
 }
 
 function checkValue(
-  { shown, value, rule }: Value,
+  { displayName, value, rule }: RuledValue,
   vm: string,
   policy: DomainPolicy,
   refuse: Refuse,
 ): NamedPath[] {
-  if (rule instanceof RegExp) return rule.test(value) ? [] : refuse(shown);
+  if (rule instanceof RegExp) return rule.test(value) ? [] : refuse(displayName);
   if (typeof rule === 'object') {
     if (!rule.trusted.test(value) && !policy.trustedFiles?.includes(value))
       throw refusal(
         vm,
-        shown,
+        displayName,
         'and no other host can write to that file, add it to libvirt.allow.trustedFiles',
       );
   } else if (rule === 'network') {
-    if (!isListed(value, policy.networks)) throw refusal(vm, shown, 'add it to network.allow');
+    if (!isListed(value, policy.networks))
+      throw refusal(vm, displayName, 'add it to network.allow');
   } else if (rule === 'server') {
-    checkServer(vm, value, policy, shown);
+    checkServer(vm, value, policy, displayName);
   } else {
-    if (!isBelow(value, directoriesFor(rule, policy)))
+    if (!isInsideDirectories(value, directoriesFor(rule, policy)))
       throw pathRefusal(vm, value, 'libvirt.allow.paths');
     return [{ path: value, use: rule }];
   }
@@ -220,10 +230,10 @@ export function checkServer(
   vm: string,
   server: string,
   { servers = [] }: LibvirtAllowed,
-  shown: string = `a disk on ${server}`,
+  displayName: string = `a disk on ${server}`,
 ): void {
   if (!isListed(server, servers))
-    throw refusal(vm, shown, `add "${server.slice(0, 255)}" to libvirt.allow.servers`);
+    throw refusal(vm, displayName, `add "${server.slice(0, 255)}" to libvirt.allow.servers`);
 }
 
 function isListed(value: string, patterns: readonly string[]): boolean {
@@ -233,5 +243,5 @@ function isListed(value: string, patterns: readonly string[]): boolean {
 }
 
 export function directoriesFor(use: PathUse, { paths = [] }: LibvirtAllowed): readonly string[] {
-  return [...BUILT_IN[use], ...paths];
+  return [...DEFAULT_DIRECTORIES[use], ...paths];
 }

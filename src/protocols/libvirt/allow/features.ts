@@ -9,7 +9,7 @@ interface Feature {
   readonly isUsedBy: (part: XmlElement, section: XmlElement) => boolean;
 }
 
-const SOCKET_CARDS = ['vhostuser', 'client', 'server', 'mcast', 'udp'];
+const SOCKET_NIC_TYPES = ['vhostuser', 'client', 'server', 'mcast', 'udp'];
 const SOCKET_PORTS = ['unix', 'tcp', 'udp'];
 
 export const FEATURES: Readonly<Record<LibvirtFeature, Feature>> = {
@@ -26,22 +26,28 @@ export const FEATURES: Readonly<Record<LibvirtFeature, Feature>> = {
     what: 'a USB device of the host',
     isUsedBy: ({ name, attributes }) => name === 'hostdev' && attributes['type'] === 'usb',
   },
-  sockets: { what: 'a device that connects to a socket', isUsedBy: connects },
+  sockets: { what: 'a device that connects to a socket', isUsedBy: connectsToHostService },
   'existing-taps': {
     what: "a network card on an existing tap, which may be another VM's",
     isUsedBy: ({ name, attributes: { managed = 'yes' } }) => name === 'target' && managed !== 'yes',
   },
-  unconfined: { what: 'a <seclabel> that turns AppArmor or SELinux off', isUsedBy: liftsProfile },
+  unconfined: {
+    what: 'a <seclabel> that turns AppArmor or SELinux off',
+    isUsedBy: disablesSecurityProfile,
+  },
 };
 
-export function liftsProfile({ name, attributes: { type, model } }: XmlElement): boolean {
+export function disablesSecurityProfile({
+  name,
+  attributes: { type, model },
+}: XmlElement): boolean {
   return name === 'seclabel' && type === 'none' && (model === 'apparmor' || model === 'selinux');
 }
 
 /** A VM may always listen, but not connect to this host's services. */
-function connects({ name, attributes }: XmlElement, section: XmlElement): boolean {
+function connectsToHostService({ name, attributes }: XmlElement, section: XmlElement): boolean {
   const { type = '' } = section.attributes;
-  if (name === 'interface') return SOCKET_CARDS.includes(type);
+  if (name === 'interface') return SOCKET_NIC_TYPES.includes(type);
   if (name === 'host') return attributes['transport'] === 'unix';
   return name === 'source' && SOCKET_PORTS.includes(type) && attributes['mode'] !== 'bind';
 }

@@ -24,18 +24,18 @@ export interface Section {
   readonly rules: Readonly<Record<string, Rule>>;
 }
 
-const TEXT = /(?:)/;
-const NEVER = /(?!)/;
-const words = (list: string): string[] => list.trim().split(/\s+/);
-const oneOf = (list: string): RegExp => new RegExp(`^(?:${words(list).join('|')})$`);
+const ANY_TEXT = /(?:)/;
+const NO_MATCH = /(?!)/;
+const splitWords = (list: string): string[] => list.trim().split(/\s+/);
+const oneOf = (list: string): RegExp => new RegExp(`^(?:${splitWords(list).join('|')})$`);
 const section = (elements: string, rules: Section['rules'] = {}): Section => ({
-  elements: words(elements),
+  elements: splitWords(elements),
   rules,
 });
 const device = (elements: string, rules: Section['rules'] = {}): Section =>
   section(`address alias acpi boot driver model target zpci ${elements}`, rules);
-const each = (names: string, one: Section): Record<string, Section> =>
-  Object.fromEntries(words(names).map((name) => [name, one]));
+const sameSectionFor = (names: string, one: Section): Record<string, Section> =>
+  Object.fromEntries(splitWords(names).map((name) => [name, one]));
 
 /** A file may be exempt from relabelling. A label of its own could give it to any user. */
 const NO_RELABEL = { 'seclabel@relabel': /^no$/ };
@@ -48,21 +48,21 @@ const IMAGE_FORMAT = oneOf('raw qcow2');
 export const DOMAIN_TYPE: RegExp = oneOf('kvm qemu');
 
 export const SETTINGS: Readonly<Record<string, Section>> = {
-  ...each(
+  ...sameSectionFor(
     `name uuid hwuuid genid maxMemory memory currentMemory memoryBacking memtune numatune vcpu vcpus iothreads
      iothreadids defaultiothread cputune cpu features clock pm perf keywrap on_poweroff on_reboot on_crash
      on_lockfailure throttlegroups`,
     { elements: 'any', rules: { 'clock@timezone': /^[\w/+-]+$/ } },
   ),
-  ...each('title description', section('', { title: TEXT, description: TEXT })),
+  ...sameSectionFor('title description', section('', { title: ANY_TEXT, description: ANY_TEXT })),
   blkiotune: section(
     'weight device path read_bytes_sec write_bytes_sec read_iops_sec write_iops_sec',
     { path: /^\/dev\// },
   ),
   resource: section('partition fibrechannel', { partition: /^\/machine(?:\/\w[\w.-]*)*$/ }),
   sysinfo: section('bios system baseBoard chassis oemStrings entry', {
-    entry: TEXT,
-    'entry@name': TEXT,
+    entry: ANY_TEXT,
+    'entry@name': ANY_TEXT,
     'entry@file': 'image',
   }),
   os: section(
@@ -79,7 +79,7 @@ export const SETTINGS: Readonly<Record<string, Section>> = {
       dtb: 'image',
       shim: 'image',
       table: 'image',
-      cmdline: TEXT,
+      cmdline: ANY_TEXT,
     },
   ),
   // libvirt replaces the labels of a dynamic one. A static one could run QEMU as root.
@@ -97,7 +97,7 @@ export const DEVICES: Readonly<Record<string, Section>> = {
      geometry blockio metadata_cache max_size iothreads iothread queue iotune group_name size_iops_sec
      config snapshot initiator iqn reservations reconnect timeout readahead ssl cookies cookie slices slice
      cipher ivgen throttlefilters throttlefilter
-     ${words('total read write').flatMap(throttleElements).join(' ')}`,
+     ${splitWords('total read write').flatMap(throttleElements).join(' ')}`,
     {
       ...NO_RELABEL,
       'disk@type': IMAGE_TYPE,
@@ -109,18 +109,18 @@ export const DEVICES: Readonly<Record<string, Section>> = {
       'source@file': 'image',
       'source@dev': 'image',
       'source@protocol': oneOf('rbd iscsi nbd gluster http https ftp ftps'),
-      'source@name': TEXT,
-      'source@query': TEXT,
+      'source@name': ANY_TEXT,
+      'source@query': ANY_TEXT,
       'config@file': { trusted: /^\/etc\/ceph\/[\w.-]+\.conf$/ },
       'host@name': 'server',
       'host@transport': oneOf('tcp unix'),
       'host@socket': 'output',
       'target@dev': /^\w+$/,
-      'secret@usage': TEXT,
-      serial: TEXT,
-      vendor: TEXT,
-      product: TEXT,
-      cookie: TEXT,
+      'secret@usage': ANY_TEXT,
+      serial: ANY_TEXT,
+      vendor: ANY_TEXT,
+      product: ANY_TEXT,
+      cookie: ANY_TEXT,
     },
   ),
   lease: section('lockspace key target', { 'target@path': 'image' }),
@@ -144,12 +144,12 @@ export const DEVICES: Readonly<Record<string, Section>> = {
       'rom@file': 'firmware',
     },
   ),
-  ...each(
+  ...sameSectionFor(
     CHARACTER_DEVICES,
     device('source seclabel log protocol reconnect clipboard mouse', {
       ...NO_RELABEL,
       ...Object.fromEntries(
-        words(CHARACTER_DEVICES).map((name) => [
+        splitWords(CHARACTER_DEVICES).map((name) => [
           `${name}@type`,
           oneOf('pty null vc file dev unix tcp udp spicevmc spiceport qemu-vdagent'),
         ]),
@@ -164,7 +164,7 @@ export const DEVICES: Readonly<Record<string, Section>> = {
     'listen channel image jpeg zlib playback streaming clipboard mouse filetransfer gl audio',
     {
       'graphics@type': oneOf('vnc spice'),
-      'graphics@passwd': TEXT,
+      'graphics@passwd': ANY_TEXT,
       'graphics@websocket': /^-?\d+$/,
       'graphics@socket': 'output',
       'listen@socket': 'output',
@@ -185,10 +185,10 @@ export const DEVICES: Readonly<Record<string, Section>> = {
   input: device('', { 'input@type': oneOf('mouse tablet keyboard') }),
   video: device('acceleration resolution', {
     'driver@name': /^qemu$/,
-    'acceleration@rendernode': NEVER,
+    'acceleration@rendernode': NO_MATCH,
   }),
   redirfilter: section('usbdev'),
-  ...each(
+  ...sameSectionFor(
     'controller memballoon sound watchdog panic hub iommu vsock',
     device('master node pcihole64 stats codec audio cid iothreads iothread queue'),
   ),

@@ -7,23 +7,23 @@ import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { attributeAt } from '../xml.ts';
 import {
-  checkRoom,
-  choosesBacking,
+  checkFreeSpace,
   externalDevice,
-  gainObstacle,
+  hasExplicitMemoryBacking,
+  obstacleToAddingSharedRam,
   totalMemoryBytes,
   usesBackingDirectory,
   withDefinedRam,
   withSharedRam,
 } from './backing.ts';
-import type { RamTerms } from './terms.ts';
+import type { RamParameters } from './parameters.ts';
 
-const SEE_DOCTOR = 'run "dwcp doctor --libvirt" there';
+const DOCTOR_HINT = 'run "dwcp doctor --libvirt" there';
 
 export interface ArrivalFacts {
   readonly live: XmlElement;
   readonly definition: XmlElement;
-  readonly source: RamTerms;
+  readonly source: RamParameters;
   readonly destination: RamOffer;
 }
 
@@ -43,7 +43,7 @@ export interface ArrivalRam {
 export function chooseArrivalRam(facts: ArrivalFacts): ArrivalRam {
   const chosen = choose(facts);
   if (usesBackingDirectory(chosen.live))
-    checkRoom(facts.destination.directory, totalMemoryBytes(chosen.live));
+    checkFreeSpace(facts.destination.directory, totalMemoryBytes(chosen.live));
   return chosen;
 }
 
@@ -54,31 +54,32 @@ function choose(facts: ArrivalFacts): ArrivalRam {
     return { live: withSharedRam(live, destination.directory), change, reason: null };
   }
   if (!usesBackingDirectory(live)) {
-    const reason = whyNotGain(facts);
+    const reason = reasonNotToAddSharedRam(facts);
     if (reason !== null) return { live, change: 'none', reason };
     return { live: withSharedRam(live, destination.directory), change: 'gains', reason };
   }
   if (usesBackingDirectory(definition)) return { live, change: 'own', reason: null };
   // A device that was plugged in since may depend on shared RAM.
-  const mayLose = (externalDevice(live) ?? gainObstacle(live)) === null;
-  const reason = mayLose ? whyNotHave(facts) : null;
+  const mayLose = (externalDevice(live) ?? obstacleToAddingSharedRam(live)) === null;
+  const reason = mayLose ? reasonNotToUseSharedRam(facts) : null;
   if (reason === null) return { live, change: 'keeps', reason };
   return { live: withDefinedRam(live, definition), change: 'loses', reason };
 }
 
-function whyNotGain(facts: ArrivalFacts): string | null {
+function reasonNotToAddSharedRam(facts: ArrivalFacts): string | null {
   const { live, definition, source, destination } = facts;
-  if (choosesBacking(live) || choosesBacking(definition))
+  if (hasExplicitMemoryBacking(live) || hasExplicitMemoryBacking(definition))
     return 'its XML chooses a memory backing, which only --shared-ram overrides';
-  const reason = whyNotHave(facts) ?? gainObstacle(live) ?? externalDevice(live);
+  const reason =
+    reasonNotToUseSharedRam(facts) ?? obstacleToAddingSharedRam(live) ?? externalDevice(live);
   if (reason !== null) return reason;
   if (source.isMerged === null) return 'the source runs an older release of dwcp';
   if (source.isMerged) return 'KSM is merging its pages, which it cannot do in shared RAM';
   // Loading QEMU's stream allocates every page of shared RAM, even those that are zero.
-  return shortage(live, destination.freeMemoryBytes, "the destination's memory");
+  return describeSpaceShortage(live, destination.freeMemoryBytes, "the destination's memory");
 }
 
-function whyNotHave({ live, source, destination }: ArrivalFacts): string | null {
+function reasonNotToUseSharedRam({ live, source, destination }: ArrivalFacts): string | null {
   const { path, freeBytes } = destination.directory;
   if (source.declinesSharedRam) return 'the migration was started with --no-shared-ram';
   if (!destination.isEnabled) return 'libvirt.sharedRam is false at the destination';
@@ -87,19 +88,26 @@ function whyNotHave({ live, source, destination }: ArrivalFacts): string | null 
   if (source.isNesting) return 'nested guests rule the direct path out';
   // A host that cannot track writes can still receive this migration directly.
   if (!destination.canTrack && source.ramLayout === null)
-    return `the destination cannot track writes, which needs Linux 6.7; ${SEE_DOCTOR}`;
-  if (freeBytes === null) return `the destination has no tmpfs at ${path}; ${SEE_DOCTOR}`;
-  return shortage(live, freeBytes, "the destination's tmpfs");
+    return `the destination cannot track writes, which needs Linux 6.7; ${DOCTOR_HINT}`;
+  if (freeBytes === null) return `the destination has no tmpfs at ${path}; ${DOCTOR_HINT}`;
+  return describeSpaceShortage(live, freeBytes, "the destination's tmpfs");
 }
 
-function shortage(domain: XmlElement, freeBytes: number, place: string): string | null {
+function describeSpaceShortage(
+  domain: XmlElement,
+  freeBytes: number,
+  place: string,
+): string | null {
   const neededBytes = totalMemoryBytes(domain);
   if (neededBytes <= freeBytes) return null;
   return `it needs ${formatBytes(neededBytes)}, and ${place} has ${formatBytes(freeBytes)} unclaimed`;
 }
 
 /** The line for the result and for a dry run. Null if there is nothing new to say. */
-export function arrivalNote({ live, change, reason }: ArrivalRam, source: RamTerms): string | null {
+export function describeArrivalRam(
+  { live, change, reason }: ArrivalRam,
+  source: RamParameters,
+): string | null {
   if (change === 'gains') return 'the VM gets shared RAM at the destination, for the direct path';
   // A domain on shared huge pages has no use for dwcp's shared RAM.
   if (reason === null || (change === 'none' && source.ramLayout !== null)) return null;

@@ -6,7 +6,7 @@ import { formatBytes } from '../../../util/units.ts';
 import { attributeAt, element, find, findAll, textAt, update, withChild } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
-const NUMA_BACKENDS = 5.2;
+const NUMA_BACKENDS_MIN_VERSION = 5.2;
 const EXTERNAL_DEVICES: Readonly<Record<string, readonly string[]>> = {
   hostdev: ['pci', 'mdev', 'scsi_host'],
   interface: ['hostdev', 'vdpa', 'vhostuser'],
@@ -26,11 +26,11 @@ export function deviceObstacle(domain: XmlElement): string | null {
 }
 
 /** Says why the domain cannot gain the direct path by migrating. Null if it can. */
-export function gainObstacle(domain: XmlElement): string | null {
+export function obstacleToAddingSharedRam(domain: XmlElement): string | null {
   const version = /-(\d+\.\d+)$/.exec(attributeAt(domain, 'os/type', 'machine') ?? '')?.[1];
-  const mayRenameBlocks = Number(version ?? NUMA_BACKENDS) < NUMA_BACKENDS;
+  const mayRenameBlocks = Number(version ?? NUMA_BACKENDS_MIN_VERSION) < NUMA_BACKENDS_MIN_VERSION;
   if (mayRenameBlocks && find(domain, 'cpu/numa') !== undefined) {
-    return `it has NUMA nodes and a machine type older than ${NUMA_BACKENDS}`;
+    return `it has NUMA nodes and a machine type older than ${NUMA_BACKENDS_MIN_VERSION}`;
   }
   const isPrivate = ({ attributes }: XmlElement): boolean => attributes['memAccess'] === 'private';
   if (findAll(domain, 'cpu/numa/cell').some(isPrivate)) {
@@ -51,7 +51,7 @@ export function externalDevice(domain: XmlElement): string | null {
   return null;
 }
 
-export function choosesBacking(domain: XmlElement): boolean {
+export function hasExplicitMemoryBacking(domain: XmlElement): boolean {
   const isSet = (path: string, name: string): boolean =>
     findAll(domain, path).some(({ attributes }) => name in attributes);
   return (
@@ -68,9 +68,9 @@ export function totalMemoryBytes(domain: XmlElement): number {
 }
 
 /** Throws unless the domain can gain shared RAM, as far as its XML tells. */
-export function checkMayGain(domain: XmlElement): void {
-  const why = gainObstacle(domain);
-  if (why !== null) throw unshareable(why, 'Migrate it without --shared-ram.');
+export function checkMayAddSharedRam(domain: XmlElement): void {
+  const why = obstacleToAddingSharedRam(domain);
+  if (why !== null) throw sharedRamUnavailableError(why, 'Migrate it without --shared-ram.');
 }
 
 /**
@@ -78,10 +78,10 @@ export function checkMayGain(domain: XmlElement): void {
  * and size only. RAM on huge pages stays there.
  */
 export function withSharedRam(domain: XmlElement, directory: BackingDirectory): XmlElement {
-  checkMayGain(domain);
+  checkMayAddSharedRam(domain);
   const backing = find(domain, 'memoryBacking') ?? element('memoryBacking');
   if (directory.freeBytes === null && find(backing, 'hugepages') === undefined) {
-    throw unshareable(
+    throw sharedRamUnavailableError(
       `libvirt would keep its RAM on a disk, in ${directory.path} at the destination`,
       'Run "dwcp doctor --libvirt" there. It says how to mount a tmpfs.',
     );
@@ -104,7 +104,7 @@ export function usesBackingDirectory(domain: XmlElement): boolean {
 }
 
 /** Throws if the RAM does not fit. A guest that fills its tmpfs is killed by SIGBUS. */
-export function checkRoom({ path, freeBytes }: BackingDirectory, memoryBytes: number): void {
+export function checkFreeSpace({ path, freeBytes }: BackingDirectory, memoryBytes: number): void {
   if (freeBytes === null || memoryBytes <= freeBytes) return;
   const what = `the VM's RAM takes ${formatBytes(memoryBytes)}, but ${path} at the destination has room for ${formatBytes(freeBytes)}`;
   throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
@@ -112,7 +112,7 @@ export function checkRoom({ path, freeBytes }: BackingDirectory, memoryBytes: nu
   });
 }
 
-function unshareable(why: string, hint: string): DwcpError {
+function sharedRamUnavailableError(why: string, hint: string): DwcpError {
   const what = `the VM cannot arrive with shared RAM: ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

@@ -16,11 +16,11 @@ import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import { setCapabilities } from '../../vmm/settings.ts';
 import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
-import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 
 /** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
-const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true });
+const IGNORE_SHARED_RAM = setCapabilities({ 'x-ignore-shared': true });
 /** QEMU sends its video memory before it pauses the VM. Rounds keep up with the guest meanwhile. */
 const CATCH_UP_AFTER_MS = 200;
 
@@ -38,24 +38,24 @@ type Phase =
   | 'failed'
   | 'closed';
 
-const ENDS = ['failed', 'closed'] as const;
+const FINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   copying: ['leavingRamOut', 'closed'],
-  leavingRamOut: ['pausing', ...ENDS],
-  pausing: ['catchingUp', 'lastRound', ...ENDS],
-  catchingUp: ['pausing', 'endingRound', ...ENDS],
-  endingRound: ['lastRound', ...ENDS],
-  lastRound: ['sendingDevices', ...ENDS],
-  sendingDevices: ['checkingNesting', 'copied', ...ENDS],
-  checkingNesting: ['copied', ...ENDS],
+  leavingRamOut: ['pausing', ...FINAL_PHASES],
+  pausing: ['catchingUp', 'lastRound', ...FINAL_PHASES],
+  catchingUp: ['pausing', 'endingRound', ...FINAL_PHASES],
+  endingRound: ['lastRound', ...FINAL_PHASES],
+  lastRound: ['sendingDevices', ...FINAL_PHASES],
+  sendingDevices: ['checkingNesting', 'copied', ...FINAL_PHASES],
+  checkingNesting: ['copied', ...FINAL_PHASES],
   copied: ['closed'],
   failed: ['closed'],
   closed: [],
 };
 
 /** The effects that are answered under their own name. */
-type Work = 'perform' | 'round' | 'lastRound';
-export type DirectTag = ThrottleTag | Work | 'leaveRamOut' | 'catchUp' | 'nesting';
+type WorkTag = 'perform' | 'round' | 'lastRound';
+export type DirectTag = ThrottleTag | WorkTag | 'leaveRamOut' | 'catchUp' | 'nesting';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'paused' | 'close' }
@@ -65,12 +65,16 @@ export type DirectInput =
 export type DirectEffect =
   | ThrottleEffect
   | SourceEffect<never>
-  | { readonly type: Work | 'releaseDevices' };
+  | { readonly type: WorkTag | 'releaseDevices' };
 
 type Effects = readonly (DirectEffect | ProcessEffect<DirectTag>)[];
 
-const CATCH_UP = { type: 'setTimer', tag: 'catchUp', afterMs: CATCH_UP_AFTER_MS } as const;
-const NO_CATCH_UP = { type: 'cancelTimer', tag: 'catchUp' } as const;
+const SET_CATCH_UP_TIMER = {
+  type: 'setTimer',
+  tag: 'catchUp',
+  afterMs: CATCH_UP_AFTER_MS,
+} as const;
+const CANCEL_CATCH_UP_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
 
 export class DirectDomainSource {
   readonly #vm: string;
@@ -96,13 +100,13 @@ export class DirectDomainSource {
       case 'stopAndCopy':
         return this.#enter(
           'leavingRamOut',
-          execute('leaveRamOut', LEAVE_RAM_OUT.command, LEAVE_RAM_OUT.args),
+          execute('leaveRamOut', IGNORE_SHARED_RAM.command, IGNORE_SHARED_RAM.args),
         );
       case 'paused':
         // The throttle stays until now, or the VM would dirty more than the last round may carry.
-        return [NO_CATCH_UP, ...this.#throttle.lift(), ...this.#paused()];
+        return [CANCEL_CATCH_UP_TIMER, ...this.#throttle.lift(), ...this.#onPaused()];
       case 'answer':
-        return this.#answered(input.tag, input.outcome);
+        return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'renewal') return this.#throttle.renew();
         return this.#enter('catchingUp', { type: 'round' });
@@ -113,48 +117,48 @@ export class DirectDomainSource {
       case 'exited':
         return [];
       case 'close':
-        return this.#enter('closed', NO_CATCH_UP, ...this.#throttle.lift());
+        return this.#enter('closed', CANCEL_CATCH_UP_TIMER, ...this.#throttle.lift());
       default:
         return unreachable(input);
     }
   }
 
-  #paused(): Effects {
+  #onPaused(): Effects {
     if (this.#phases.is('catchingUp')) return this.#enter('endingRound');
     if (this.#phases.is('pausing')) return this.#enter('lastRound', { type: 'lastRound' });
-    return this.step({ type: 'pagesFailed', error: outOfOrder() });
+    return this.step({ type: 'pagesFailed', error: endedBeforeLastPagesError() });
   }
 
-  #answered(tag: DirectTag, outcome: Outcome<unknown>): Effects {
-    if (tag === 'throttle') return this.#throttle.answered(outcome);
+  #onReply(tag: DirectTag, outcome: Outcome<unknown>): Effects {
+    if (tag === 'throttle') return this.#throttle.onReply(outcome);
     if (tag === 'renewal') return [];
     if (!outcome.ok) return this.#fail(outcome.error);
     switch (tag) {
       case 'leaveRamOut':
-        return this.#enter('pausing', CATCH_UP, { type: 'perform' });
+        return this.#enter('pausing', SET_CATCH_UP_TIMER, { type: 'perform' });
       case 'round':
-        if (this.#phases.is('catchingUp')) return this.#enter('pausing', CATCH_UP);
+        if (this.#phases.is('catchingUp')) return this.#enter('pausing', SET_CATCH_UP_TIMER);
         return this.#enter('lastRound', { type: 'lastRound' });
       case 'lastRound':
         this.#lastRound = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
       case 'nesting': {
         const error = nestingError(this.#vm, outcome.value);
-        return error === null ? this.#copied() : this.#fail(error);
+        return error === null ? this.#onCopied() : this.#fail(error);
       }
       default: {
-        if (!this.#phases.is('sendingDevices')) return this.#fail(outOfOrder());
+        if (!this.#phases.is('sendingDevices')) return this.#fail(endedBeforeLastPagesError());
         const { staysPaused = false } = outcome.value as RoundReport;
         this.#lastRound = { ...this.#lastRound, staysPaused };
-        if (!this.#mayNest) return this.#copied();
+        if (!this.#mayNest) return this.#onCopied();
         const { command, args } = QUERY_NESTING;
         return this.#enter('checkingNesting', execute('nesting', command, args));
       }
     }
   }
 
-  #copied(): Effects {
-    return this.#enter('copied', granted('stopAndCopy', this.#lastRound));
+  #onCopied(): Effects {
+    return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRound));
   }
 
   #enter(phase: Phase, ...effects: Effects): Effects {
@@ -163,11 +167,11 @@ export class DirectDomainSource {
   }
 
   #fail(error: DwcpError): Effects {
-    return this.#enter('failed', NO_CATCH_UP, refused('stopAndCopy', error));
+    return this.#enter('failed', CANCEL_CATCH_UP_TIMER, requestFailed('stopAndCopy', error));
   }
 }
 
-function outOfOrder(): DwcpError {
+function endedBeforeLastPagesError(): DwcpError {
   const what = "QEMU's migration ended before dwcp had sent the VM's last pages";
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Check that no other program migrates the VM, then migrate again.',

@@ -1,16 +1,16 @@
 /** The reasons why a domain's disks cannot migrate. */
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { DiskTerms } from '../../../ports/vmm/disk-terms.ts';
+import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { protocolViolation } from '../../migration/errors.ts';
-import { isOurs } from '../../vmm/disks/bitmaps.ts';
+import { isDwcpName } from '../../vmm/disks/bitmaps.ts';
 import type { BlockNode } from '../../vmm/disks/block-nodes.ts';
-import { notCopied } from '../../vmm/disks/selection.ts';
+import { cannotCopyError } from '../../vmm/disks/selection.ts';
 import { diskFilesOf, disksOf } from './domain-disks.ts';
 
 /** Throws for a writable disk that is neither copied nor known to be shared. */
-export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskTerms): void {
+export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskParameters): void {
   const settled = new Set([...copied, ...shared].map(({ file }) => file));
   for (const { name, file, isReadOnly, isNetwork, isEmpty, isShareable } of disksOf(domain)) {
     if (isReadOnly || isNetwork || isEmpty) continue;
@@ -19,7 +19,8 @@ export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskTer
         hint: `If it is a volume, start its pool. Otherwise change it to type='file' or type='block' with "virsh edit", and restart the VM.`,
       });
     }
-    if (isShareable && !shared.some((disk) => disk.file === file)) throw forked(name, file);
+    if (isShareable && !shared.some((disk) => disk.file === file))
+      throw shareableDiskCopyError(name, file);
     if (settled.has(file)) continue;
     const what = `cannot migrate the VM: disk "${name}" writes to ${file}, which is not declared shared between the hosts and is not set to be copied to the destination`;
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
@@ -28,7 +29,7 @@ export function refuseLeftBehind(domain: XmlElement, { copied, shared }: DiskTer
   }
 }
 
-function forked(name: string, file: string): DwcpError {
+function shareableDiskCopyError(name: string, file: string): DwcpError {
   const what = `disk "${name}" is shareable, so ${file} cannot be copied: the VMs that share it would each write to their own copy`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: 'Put it on storage that both hosts can access, and declare it shared with --shared-disk.',
@@ -36,12 +37,12 @@ function forked(name: string, file: string): DwcpError {
 }
 
 /** Throws for a copied disk with the dirty bitmap of a checkpoint, which its copy would lack. */
-export function refuseCheckpoints({ copied }: DiskTerms, nodes: readonly BlockNode[]): void {
+export function refuseCheckpoints({ copied }: DiskParameters, nodes: readonly BlockNode[]): void {
   for (const { name, nodeName } of copied) {
     const bitmaps = nodes.find((node) => node.name === nodeName)?.bitmaps ?? [];
-    const lost = bitmaps.find((bitmap) => !isOurs(bitmap.name));
+    const lost = bitmaps.find((bitmap) => !isDwcpName(bitmap.name));
     if (lost === undefined) continue;
-    throw notCopied(
+    throw cannotCopyError(
       name,
       `checkpoint "${lost.name}" would be lost; virsh checkpoint-delete deletes it`,
     );
@@ -52,15 +53,15 @@ export function refuseCheckpoints({ copied }: DiskTerms, nodes: readonly BlockNo
  * The destination's check of a source's lists. They may name only the files of the domain's XML,
  * which has passed the allow list.
  */
-export function refuseUnnamed(domain: XmlElement, terms: DiskTerms): void {
+export function checkDisksBelongToDomain(domain: XmlElement, diskParameters: DiskParameters): void {
   const disks = disksOf(domain);
-  const named = new Set(diskFilesOf(domain));
-  const stranger = terms.copied.find(
+  const domainDiskFiles = new Set(diskFilesOf(domain));
+  const foreignDisk = diskParameters.copied.find(
     ({ name, file, bases }) =>
       !disks.some((disk) => disk.name === name && disk.file === file) ||
-      !bases.every((base) => named.has(base.file)),
+      !bases.every((base) => domainDiskFiles.has(base.file)),
   );
-  if (stranger !== undefined)
-    throw protocolViolation(`the source's disk "${stranger.name}" is not one of the domain's`);
-  refuseLeftBehind(domain, terms);
+  if (foreignDisk !== undefined)
+    throw protocolViolation(`the source's disk "${foreignDisk.name}" is not one of the domain's`);
+  refuseLeftBehind(domain, diskParameters);
 }

@@ -18,7 +18,7 @@ export function withImages(domain: XmlElement, images: readonly PlacedImage[]): 
     const { file, name } = diskOf(disk);
     const image = images.find(({ sourceFile }) => sourceFile === file);
     if (image === undefined) return disk;
-    if (image.limitBytes !== null) throw oversized(name, image);
+    if (image.limitBytes !== null) throw deviceTooLargeError(name, image);
     // The copy may lack backing files that the original had. libvirt finds the rest in its header.
     return withSource(
       update(disk, 'backingStore', () => null),
@@ -34,7 +34,7 @@ function withSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlEleme
   return withChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
 }
 
-function oversized(name: string, { file, limitBytes }: PlacedImage): DwcpError {
+function deviceTooLargeError(name: string, { file, limitBytes }: PlacedImage): DwcpError {
   const what = `disk "${name}" cannot be written to ${file}: the device is larger than the disk, and the guest would see its size change`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Name a file, or a device of exactly ${limitBytes} bytes: --disk ${name}=PATH.`,

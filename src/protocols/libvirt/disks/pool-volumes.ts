@@ -23,13 +23,13 @@ export interface PoolVolume {
   readonly pool: string;
   readonly name: string;
   /** QEMU itself logs in to the pool's iSCSI target. */
-  readonly isDirect: boolean;
+  readonly usesQemuIscsi: boolean;
   /** The path that was added to the XML. */
   readonly file: string | null;
 }
 
 /** The attributes to add to a `<source>`. */
-export type VolumePlace =
+export type VolumeLocation =
   | { readonly file: string }
   | { readonly protocol: string; readonly name: string };
 
@@ -37,7 +37,7 @@ export type VolumePlace =
 export function volumeOf(layer: XmlElement): PoolVolume | null {
   const { pool, volume, mode, file = null } = find(layer, 'source')?.attributes ?? {};
   if (layer.attributes['type'] !== 'volume' || !pool || !volume) return null;
-  return { pool, name: volume, isDirect: mode === 'direct', file };
+  return { pool, name: volume, usesQemuIscsi: mode === 'direct', file };
 }
 
 export function volumesOf(domain: XmlElement): readonly PoolVolume[] {
@@ -47,21 +47,21 @@ export function volumesOf(domain: XmlElement): readonly PoolVolume[] {
 }
 
 /** Null for an unknown pool, and for the host's device of a LUN, which only libvirt can name. */
-export function placeInPool(
-  { pool: poolName, name, isDirect }: PoolVolume,
+export function locateInPool(
+  { pool: poolName, name, usesQemuIscsi }: PoolVolume,
   pools: readonly Pool[],
-): VolumePlace | null {
+): VolumeLocation | null {
   const pool = pools.find((each) => each.name === poolName);
   if (pool === undefined) return null;
-  if (pool.type === 'iscsi-direct' || (pool.type === 'iscsi' && isDirect))
+  if (pool.type === 'iscsi-direct' || (pool.type === 'iscsi' && usesQemuIscsi))
     return { protocol: 'iscsi', name: `${pool.device}/${name.split(':').at(-1)}` };
   const hasLuns = pool.type === 'iscsi' || pool.type === 'scsi';
   return hasLuns || pool.path === '' ? null : { file: `${pool.path}/${name}` };
 }
 
-export function withVolumePlaces(
+export function withVolumeLocations(
   domain: XmlElement,
-  placeOf: (volume: PoolVolume) => VolumePlace | null,
+  placeOf: (volume: PoolVolume) => VolumeLocation | null,
 ): XmlElement {
   const placed = (layer: XmlElement): XmlElement => {
     const volume = volumeOf(layer);
@@ -73,7 +73,7 @@ export function withVolumePlaces(
 }
 
 /** Throws unless the volume is at `path` on both hosts. dwcp has checked that path and no other. */
-export function refuseOtherPath({ pool, name, file }: PoolVolume, path: string): void {
+export function checkVolumePath({ pool, name, file }: PoolVolume, path: string): void {
   if (file === null || file === path) return;
   const what = `volume "${name}" of the pool "${pool}" is ${path} on this host, but the VM uses ${file}`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {

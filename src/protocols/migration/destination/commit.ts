@@ -15,15 +15,15 @@ import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
-import { mayFollow, runEarly } from './postcopy.ts';
-import { afterGuestRecord, sayRuns } from './settlement.ts';
+import { canSwitchToPostcopy, resumeInPostcopy } from './postcopy.ts';
+import { afterGuestRecordStored, reportRunning } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
 /**
  * The delay before a command is proposed again after the replicated log refused it for being full.
  */
-const PROPOSE_AGAIN_US = 1_000_000;
-const TAKEOVER_AGAIN_US = 1_000_000;
+const PROPOSE_RETRY_US = 1_000_000;
+const TAKEOVER_RETRY_US = 1_000_000;
 const TAKEOVER_RETRIES_MAX = 10;
 
 /**
@@ -45,18 +45,18 @@ export function restore(state: DestinationState, record: ArrivalRecord, isAlive:
   proposeAbort(state, what);
 }
 
-export function fenced(
+export function onSourceFrozen(
   state: DestinationState,
   { epoch, postcopy, staysPaused = false }: MigrationMessage & { readonly type: 'fenced' },
 ): void {
   if (state.phase === 'arriving' || state.phase === 'committing') return;
   state.staysPaused = staysPaused;
   if (state.phase === 'loading' && epoch === state.epoch && !postcopy) {
-    state.isFenced = true;
+    state.isSourceFrozen = true;
     state.reason = 'the source VM is frozen, loading the device state';
     return;
   }
-  const isReady = postcopy ? mayFollow(state) : state.phase === 'loaded';
+  const isReady = postcopy ? canSwitchToPostcopy(state) : state.phase === 'loaded';
   if (!isReady || epoch !== state.epoch) {
     const what = `${state.options.from} announced the switchover of "${state.guestName}" when the destination did not expect it (phase ${state.phase}, epoch ${epoch})`;
     const error = protocolViolation(what);
@@ -68,14 +68,14 @@ export function fenced(
   state.isPostcopy = postcopy;
   // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
   if (postcopy) state.isCompared = true;
-  arrive(state);
+  storeArrivalRecord(state);
 }
 
 /**
  * Stores the arrival record, which lets a restarted agent find the VM and finish the commit. Called
  * once the source VM is frozen and this host's copy is ready to run.
  */
-export function arrive(state: DestinationState): void {
+export function storeArrivalRecord(state: DestinationState): void {
   state.enter('arriving', 'the source VM is frozen, recording the switchover on disk');
   const { migrationId, from } = state.options;
   const { epoch, guestName, isPostcopy: postcopy, staysPaused, reference } = state;
@@ -97,7 +97,7 @@ export function arrive(state: DestinationState): void {
   state.emit({ type: 'persist', token: 'arrival', key: arrivalKey(state), record });
 }
 
-export function arrivalStored(state: DestinationState, outcome: Outcome<void>): void {
+export function onArrivalRecordStored(state: DestinationState, outcome: Outcome<void>): void {
   if (state.phase !== 'arriving') return;
   state.hasArrivalRecord = true;
   if (outcome.ok) return proposeCommit(state);
@@ -110,12 +110,12 @@ export function arrivalStored(state: DestinationState, outcome: Outcome<void>): 
 
 function proposeCommit(state: DestinationState): void {
   state.enter('committing', 'transfer complete, committing the change of owner');
-  propose(state, { type: 'commit', ...nameOf(state) });
+  propose(state, { type: 'commit', ...migrationIdentityOf(state) });
 }
 
 function proposeAbort(state: DestinationState, reason: string): void {
   state.enter('committing', `recording the abort in the cluster log: ${reason}`);
-  propose(state, { type: 'abort', ...nameOf(state), reason });
+  propose(state, { type: 'abort', ...migrationIdentityOf(state), reason });
 }
 
 function propose(state: DestinationState, command: OwnershipCommand): void {
@@ -133,15 +133,15 @@ export function proposeAgain(state: DestinationState): void {
  * log, and may see the commit before a later entry in which an operator gave the VM to another
  * host.
  */
-export function commandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
+export function onCommandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'committing') return;
   if (!outcome.ok) {
-    state.note('log', outcome.error.message);
-    const atUs = state.nowUs + PROPOSE_AGAIN_US;
+    state.logDecision('log', outcome.error.message);
+    const atUs = state.nowUs + PROPOSE_RETRY_US;
     return state.emit({ type: 'setTimer', id: 'propose', atUs });
   }
   const { vm } = outcome.value;
-  if (isOurs(state, vm) || isClaimed(state, vm)) return resume(state, vm);
+  if (isOwnedThroughThisMigration(state, vm) || isClaimed(state, vm)) return resume(state, vm);
   const owner = vm === null ? 'nobody owns it' : `${vm.owner} owns it (epoch ${vm.epoch})`;
   const what = `the cluster did not hand "${state.guestName}" over to the destination: ${owner}`;
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
@@ -152,14 +152,14 @@ export function commandApplied(state: DestinationState, outcome: Outcome<Ownersh
 
 function resume(state: DestinationState, vm: VmOwnership | null): void {
   state.epoch = vm?.epoch ?? state.epoch;
-  state.note('commit', 'this host owns the VM');
+  state.logDecision('commit', 'this host owns the VM');
   state.emit({ type: 'cancelTimer', id: 'propose' });
-  const then = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
-  state.enter('resuming', `committed: the VM ${then}`);
-  if (state.isPostcopy) return runEarly(state);
+  const nextStepText = state.staysPaused ? 'stays paused, as it was on the source' : 'runs here';
+  state.enter('resuming', `committed: the VM ${nextStepText}`);
+  if (state.isPostcopy) return resumeInPostcopy(state);
   if (!state.isGone) return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
   const what = `"${state.guestName}" does not run: the migration made ${state.options.self} its owner, but its process is gone there`;
-  resumed(state, {
+  onResumeDone(state, {
     ok: false,
     error: new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
       hint: 'The source host may still hold the original process, paused. Check with: dwcp status',
@@ -167,19 +167,19 @@ function resume(state: DestinationState, vm: VmOwnership | null): void {
   });
 }
 
-export function resumed(state: DestinationState, outcome: Outcome<GuestReference>): void {
+export function onResumeDone(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
   if (!outcome.ok && hasNeverRun(state, outcome.error))
     return discardUnresumed(state, outcome.error);
-  if (!outcome.ok && retriesTakeover(state)) return;
+  if (!outcome.ok && scheduleTakeoverRetry(state)) return;
   state.enter('committed', 'the VM runs here');
   if (!outcome.ok) {
     // The VM failed to resume after this host became its owner. The source still has the VM's
     // paused process, so an operator can return the VM there with `dwcp vm claim`.
     state.failure = outcome.error;
     state.resumeFailed = true;
-    sayResumeFailed(state, outcome.error);
-    return afterGuestRecord(state, outcome);
+    reportResumeFailed(state, outcome.error);
+    return afterGuestRecordStored(state, outcome);
   }
   const { guestName, epoch } = state;
   state.emit({
@@ -188,7 +188,7 @@ export function resumed(state: DestinationState, outcome: Outcome<GuestReference
     key: recordKey('guest', guestName),
     record: { kind: 'guest', value: { reference: outcome.value, epoch } },
   });
-  sayRuns(state);
+  reportRunning(state);
 }
 
 /** In post-copy the VM may start at any moment, so only QEMU's refusal proves that it has not. */
@@ -201,15 +201,15 @@ function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError
  * it may have run. So a passing fault, such as a full disk, gets more tries. That is safe for a VM
  * that stays paused, since no try lets it run.
  */
-function retriesTakeover(state: DestinationState): boolean {
+function scheduleTakeoverRetry(state: DestinationState): boolean {
   const { staysPaused, isGone, isPostcopy, takeoverRetries } = state;
   if (!staysPaused || isGone || isPostcopy || takeoverRetries >= TAKEOVER_RETRIES_MAX) return false;
   state.takeoverRetries += 1;
-  state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + TAKEOVER_AGAIN_US });
+  state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + TAKEOVER_RETRY_US });
   return true;
 }
 
-export function takeOverAgain(state: DestinationState): void {
+export function retryTakeover(state: DestinationState): void {
   if (state.phase === 'resuming') state.emit({ type: 'arrivePaused' });
 }
 
@@ -231,8 +231,8 @@ function discardUnresumed(state: DestinationState, error: DwcpError): void {
  */
 export function answerQuery(state: DestinationState): void {
   if (state.phase !== 'committed') return;
-  if (!state.resumeFailed) return sayRuns(state);
-  sayResumeFailed(
+  if (!state.resumeFailed) return reportRunning(state);
+  reportResumeFailed(
     state,
     state.failure ??
       new DwcpError(
@@ -249,22 +249,22 @@ export function answerQuery(state: DestinationState): void {
  * Reports a failed resume. After an agent restart the outcome is reported as unknown, because the
  * previous agent may have resumed the VM and died before recording that.
  */
-function sayResumeFailed(state: DestinationState, cause: DwcpError): void {
+function reportResumeFailed(state: DestinationState, cause: DwcpError): void {
   const mayHaveRun = state.options.begin.type === 'arrived';
   const error = mayHaveRun ? new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', cause.message) : cause;
   state.send({ type: 'migrationFailed', error });
 }
 
-export function guestStored(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.note('guest record', outcome.error.message);
-  afterGuestRecord(state, outcome);
+export function onGuestRecordStored(state: DestinationState, outcome: Outcome<void>): void {
+  if (!outcome.ok) state.logDecision('guest record', outcome.error.message);
+  afterGuestRecordStored(state, outcome);
 }
 
 function arrivalKey(state: DestinationState): string {
   return recordKey('arrival', state.options.migrationId);
 }
 
-function nameOf(state: DestinationState): {
+function migrationIdentityOf(state: DestinationState): {
   readonly vm: string;
   readonly epoch: number;
   readonly migrationId: string;
@@ -282,7 +282,7 @@ function isClaimed(state: DestinationState, vm: VmOwnership | null): boolean {
   return vm?.owner === state.options.self && vm.by.type === 'claimed' && vm.epoch >= state.epoch;
 }
 
-function isOurs(state: DestinationState, vm: VmOwnership | null): boolean {
+function isOwnedThroughThisMigration(state: DestinationState, vm: VmOwnership | null): boolean {
   const { migrationId, self } = state.options;
   return vm?.owner === self && vm.by.type === 'migrated' && vm.by.migrationId === migrationId;
 }

@@ -3,9 +3,9 @@
  * received VM.
  */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isReattachable, type MigrationTerms } from '../types.ts';
-import { loseTransfer } from './loss.ts';
-import { finish, forgetArrival } from './settlement.ts';
+import { isReattachable, type MigrationParameters } from '../types.ts';
+import { onTransferLost } from './loss.ts';
+import { deleteArrivalRecord, finish } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
 /** Aborts a migration that has not begun to commit, and tells the source why. */
@@ -20,20 +20,24 @@ export function fail(state: DestinationState, error: DwcpError): void {
  * Handles the hypervisor's report that the incoming VM failed. Once the source has said that its VM
  * is frozen, the failure is only logged, because resuming the VM will then fail and report it.
  */
-export function incomingFailed(state: DestinationState, error: DwcpError): void {
-  if (!state.isUndecided) return state.note('incoming failed', error.message);
+export function onIncomingFailed(state: DestinationState, error: DwcpError): void {
+  if (!state.isUndecided) return state.logDecision('incoming failed', error.message);
   // Ignore the failure: it comes from the process of an interrupted attempt, which is being
   // replaced.
-  if (state.busy === 'clearing' || (state.busy === 'prepareIncoming' && state.keepsPages)) return;
+  if (
+    state.pendingOperation === 'clearing' ||
+    (state.pendingOperation === 'prepareIncoming' && state.keepsPages)
+  )
+    return;
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
   const isKept = state.terms !== null && isReattachable(state.terms);
-  if (state.isCut && (isNamed || !isKept)) return loseTransfer(state);
+  if (state.isLinkInterrupted && (isNamed || !isKept)) return onTransferLost(state);
   fail(state, error);
 }
 
-export function sourceAborted(state: DestinationState, code: string, reason: string): void {
+export function onSourceAborted(state: DestinationState, code: string, reason: string): void {
   if (!state.isUndecided) return;
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
     hint: 'The log of the source host says why. Fix that cause, then migrate again.',
@@ -47,24 +51,24 @@ export function sourceAborted(state: DestinationState, code: string, reason: str
  */
 export function beginDiscard(state: DestinationState, reason: string): void {
   if (state.terms?.isHeld && state.isUndecided) abortInLog(state, state.terms);
-  state.wantDiscard = true;
+  state.isDiscardRequested = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
-  state.note('discarding', reason);
+  state.logDecision('discarding', reason);
   state.enter('discarding', reason);
-  if (state.awaitsProgram !== null) state.emit({ type: 'abandonProgram' });
+  if (state.effectAwaitingEmbedder !== null) state.emit({ type: 'abandonProgram' });
   if (state.isGone) return afterDiscard(state, { ok: true, value: undefined });
   // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
   // aborted, never sends.
-  const isFree = state.busy === null || state.busy === 'load';
+  const isFree = state.pendingOperation === null || state.pendingOperation === 'load';
   if (!state.isDiscarding && isFree) discardNow(state);
 }
 
 /** The source may be dead, and a failover avoids a host that the log lists as a destination. */
-function abortInLog(state: DestinationState, terms: MigrationTerms): void {
-  const { guestName: vm, epoch, migrationId } = terms;
-  const about = { vm, epoch: epoch - 1, migrationId, host: state.options.self };
+function abortInLog(state: DestinationState, parameters: MigrationParameters): void {
+  const { guestName: vm, epoch, migrationId } = parameters;
+  const migrationFields = { vm, epoch: epoch - 1, migrationId, host: state.options.self };
   const reason = 'its destination discarded the held copy';
-  state.emit({ type: 'insist', command: { type: 'abort', ...about, reason } });
+  state.emit({ type: 'insist', command: { type: 'abort', ...migrationFields, reason } });
 }
 
 /**
@@ -78,15 +82,17 @@ export function discardNow(state: DestinationState): void {
 }
 
 export function afterDiscard(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.note('discard failed', outcome.error.message);
+  if (!outcome.ok) state.logDecision('discard failed', outcome.error.message);
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
   state.failure = error;
   if (state.resumeFailed) {
     // Report the failed resume to the source. If the VM's process could not be destroyed, it might
     // still run later, so report the outcome as unknown.
-    const told = outcome.ok ? error : new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', error.message);
-    state.send({ type: 'migrationFailed', error: told });
+    const reportedError = outcome.ok
+      ? error
+      : new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', error.message);
+    state.send({ type: 'migrationFailed', error: reportedError });
   }
-  if (state.hasArrivalRecord) return forgetArrival(state);
+  if (state.hasArrivalRecord) return deleteArrivalRecord(state);
   finish(state, { type: 'refused', error });
 }

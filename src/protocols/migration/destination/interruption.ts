@@ -8,49 +8,49 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isReattachable } from '../types.ts';
 import { beginDiscard, fail } from './discard.ts';
-import { loseTransfer, mayHandOn } from './loss.ts';
+import { canReuseReceivedMemory, onTransferLost } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
 /**
  * How much longer than the source the destination waits for a broken link to recover. It gives the
  * source's abort time to arrive through the replicated log.
  */
-const LONGER_US = 10_000_000;
+const EXTRA_GRACE_US = 10_000_000;
 /**
  * How long to wait for a message after a reconnect. A restarted source first checks in the
  * replicated log that its migration is still valid.
  */
-const SPEAKS_WITHIN_US = 60_000_000;
+const RECONNECT_MESSAGE_TIMEOUT_US = 60_000_000;
 
-export function linkDown(state: DestinationState, error: DwcpError, isRefusal: boolean): void {
+export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal: boolean): void {
   if (!state.isUndecided) return;
   state.failure = error;
   // No page has arrived yet, so nothing is worth keeping.
   const isEarly = state.phase === 'preparing' && !state.isReattaching;
   if (isEarly || isRefusal || state.resumeGraceMs === 0) return beginDiscard(state, error.message);
-  state.note('interrupted', error.message);
+  state.logDecision('interrupted', error.message);
   waitForSource(state);
 }
 
 export function waitForSource(state: DestinationState): void {
-  state.isCut = true;
-  setGrace(state, state.resumeGraceMs * 1000 + LONGER_US);
+  state.isLinkInterrupted = true;
+  setGraceTimer(state, state.resumeGraceMs * 1000 + EXTRA_GRACE_US);
 }
 
 export function linkUp(state: DestinationState, peerRestarted: boolean): void {
-  if (!state.isCut || !state.isUndecided) return;
-  if (peerRestarted) loseTransfer(state);
+  if (!state.isLinkInterrupted || !state.isUndecided) return;
+  if (peerRestarted) onTransferLost(state);
   // The link is back, but the source may have aborted the migration meanwhile. Keep a timeout
   // running until it sends a message.
-  setGrace(state, SPEAKS_WITHIN_US);
+  setGraceTimer(state, RECONNECT_MESSAGE_TIMEOUT_US);
 }
 
-function setGrace(state: DestinationState, afterUs: number): void {
+function setGraceTimer(state: DestinationState, afterUs: number): void {
   state.emit({ type: 'setTimer', id: 'grace', atUs: state.nowUs + afterUs });
 }
 
-export function graceOver(state: DestinationState): void {
-  if (state.isCut && state.isUndecided)
+export function onGraceExpired(state: DestinationState): void {
+  if (state.isLinkInterrupted && state.isUndecided)
     beginDiscard(state, `the source ${state.options.from} did not reconnect in time`);
 }
 
@@ -60,7 +60,8 @@ export function graceOver(state: DestinationState): void {
  */
 export function reattach(state: DestinationState): void {
   // Fail if the source wants to continue a transfer whose received data this host has lost.
-  const awaitsSuccessor = mayHandOn(state) && state.terms !== null && !isReattachable(state.terms);
+  const awaitsSuccessor =
+    canReuseReceivedMemory(state) && state.terms !== null && !isReattachable(state.terms);
   if ((state.phase === 'preparing' || awaitsSuccessor) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;
     return fail(
@@ -68,12 +69,12 @@ export function reattach(state: DestinationState): void {
       new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, { hint: 'Start the migration again.' }),
     );
   }
-  if (state.isCut && !state.needsReattach) {
-    state.isCut = false;
+  if (state.isLinkInterrupted && !state.needsReattach) {
+    state.isLinkInterrupted = false;
     state.failure = null;
     state.emit({ type: 'cancelTimer', id: 'grace' });
   }
-  if (state.phase === 'receiving' && state.hasSaidStarted) return state.send({ type: 'started' });
+  if (state.phase === 'receiving' && state.hasSentStarted) return state.send({ type: 'started' });
   if (state.phase === 'loaded') return state.send({ type: 'loaded' });
   if (state.isUndecided || state.phase !== 'discarding') return;
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.reason);
@@ -85,7 +86,7 @@ export function reattach(state: DestinationState): void {
  * unreachable. A restarted host replays the whole log, so states before this migration's `prepare`
  * entry are ignored.
  */
-export function applied(state: DestinationState, vm: VmOwnership | null): void {
+export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | null): void {
   const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
   if (isPrepared) state.isPrepared = true;
   // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.

@@ -6,14 +6,15 @@
 import { isReattachable } from '../types.ts';
 import type { DestinationState } from './state.ts';
 
-export function loseTransfer(state: DestinationState): void {
+export function onTransferLost(state: DestinationState): void {
   state.needsReattach = true;
-  const isKept = (state.terms !== null && isReattachable(state.terms)) || mayHandOn(state);
-  if (!isKept) clear(state);
+  const isKept =
+    (state.terms !== null && isReattachable(state.terms)) || canReuseReceivedMemory(state);
+  if (!isKept) discardForRestart(state);
 }
 
 /** Whether a replacement process can reuse the received memory: no device state is loaded yet. */
-export function mayHandOn({ keepsPages, phase }: DestinationState): boolean {
+export function canReuseReceivedMemory({ keepsPages, phase }: DestinationState): boolean {
   return keepsPages && phase === 'receiving';
 }
 
@@ -21,14 +22,14 @@ export function mayHandOn({ keepsPages, phase }: DestinationState): boolean {
  * Destroys an incoming VM whose migration stream was lost, so that the source can restart the
  * transfer. This must finish first, because the new process needs the same name and as much memory.
  */
-export function clear(state: DestinationState): void {
+export function discardForRestart(state: DestinationState): void {
   // Nothing to do if the VM is already being destroyed, or is still being prepared and so has not
   // received any of the stream.
-  if (state.busy === 'clearing' || state.busy === 'prepareIncoming') return;
+  if (state.pendingOperation === 'clearing' || state.pendingOperation === 'prepareIncoming') return;
   state.keepsPages = false;
   state.isReattaching = true;
   state.forgetComparison();
   state.enter('preparing', 'the stream was lost, waiting for the source to restart the transfer');
-  state.busy = 'clearing';
+  state.pendingOperation = 'clearing';
   state.emit({ type: 'discard' });
 }

@@ -4,38 +4,38 @@
  * those requests until the last page has arrived.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { finishWhenCompared, sayRuns } from './settlement.ts';
+import { finishWhenCompared, reportRunning } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
 /**
  * Whether the source may switch over by post-copy now: memory is still being received, and the
  * migration was prepared with post-copy allowed.
  */
-export function mayFollow({ phase, terms }: DestinationState): boolean {
-  return phase === 'receiving' && (terms?.allowPostcopy ?? false);
+export function canSwitchToPostcopy({ phase, terms: parameters }: DestinationState): boolean {
+  return phase === 'receiving' && (parameters?.allowPostcopy ?? false);
 }
 
 /**
  * Post-copy: resumes the VM while its memory is still arriving. This host must already have applied
  * the commit that makes it the owner.
  */
-export function runEarly(state: DestinationState): void {
+export function resumeInPostcopy(state: DestinationState): void {
   state.awaitsMemory = true;
   state.emit({ type: 'resume' });
-  state.busy = 'load';
+  state.pendingOperation = 'load';
   state.emit({ type: 'load' });
 }
 
-export function memoryCame(state: DestinationState, outcome: Outcome<void>): void {
+export function onPostcopyMemoryDone(state: DestinationState, outcome: Outcome<void>): void {
   if (!state.awaitsMemory) return;
   state.awaitsMemory = false;
   if (outcome.ok) {
-    state.note('postcopy', 'all memory has arrived');
-    if (state.phase === 'committed') sayRuns(state);
+    state.logDecision('postcopy', 'all memory has arrived');
+    if (state.phase === 'committed') reportRunning(state);
     return finishWhenCompared(state);
   }
   state.failure = outcome.error;
-  state.note('postcopy broke', outcome.error.message);
+  state.logDecision('postcopy broke', outcome.error.message);
   state.send({ type: 'migrationFailed', error: outcome.error });
   finishWhenCompared(state);
 }

@@ -6,10 +6,10 @@ import type { DestinationState } from './state.ts';
 import type { OpenIncoming } from './types.ts';
 
 export function openIncoming(state: DestinationState, effect: OpenIncoming): void {
-  state.busy = 'prepareIncoming';
-  if (state.hasAskedProgram || state.options.needsPreparation?.() !== true)
+  state.pendingOperation = 'prepareIncoming';
+  if (state.hasAskedEmbedder || state.options.needsPreparation?.() !== true)
     return state.emit(effect);
-  state.hasAskedProgram = true;
-  state.awaitsProgram = effect;
+  state.hasAskedEmbedder = true;
+  state.effectAwaitingEmbedder = effect;
   state.emit({ type: 'askProgram' });
 }

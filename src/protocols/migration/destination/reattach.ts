@@ -8,12 +8,12 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { protocolViolation } from '../errors.ts';
-import { memoryPagesOf, termsOfAttempt } from '../page-space.ts';
+import { memoryPagesOf, parametersForAttempt } from '../page-space.ts';
 import {
   type IncomingRecord,
   isReattachable,
   type MigrationMessage,
-  type MigrationTerms,
+  type MigrationParameters,
   RECEIVED_BLOCK_PAGES,
   RECEIVED_REQUESTS_MAX,
   recordKey,
@@ -24,7 +24,7 @@ import { openIncoming } from './program.ts';
 import type { DestinationState } from './state.ts';
 
 /** Continues with a partly received VM that was left by the previous agent process. */
-export function restorePartial(state: DestinationState, { reference }: IncomingRecord): void {
+export function restorePartialVm(state: DestinationState, { reference }: IncomingRecord): void {
   state.reference = reference;
   state.hasIncomingRecord = true;
   state.keepsPages = true;
@@ -37,47 +37,51 @@ export function restorePartial(state: DestinationState, { reference }: IncomingR
  * Stores a record of the partly received VM. Without it, a restarted agent would kill the VM's
  * process as an orphan.
  */
-export function noteIncoming(state: DestinationState, reference: GuestReference): void {
-  const { terms } = state;
-  const isNoted = state.hasIncomingRecord && state.reference?.pid === reference.pid;
+export function recordIncomingMigration(state: DestinationState, reference: GuestReference): void {
+  const { terms: parameters } = state;
+  const isRecorded = state.hasIncomingRecord && state.reference?.pid === reference.pid;
   state.reference = reference;
-  if (terms === null || !state.keepsPages || state.wantDiscard || isNoted) return;
+  if (parameters === null || !state.keepsPages || state.isDiscardRequested || isRecorded) return;
   state.hasIncomingRecord = true;
   const { from, migrationId } = state.options;
-  const record = { kind: 'incoming', value: { from, terms, reference } } as const;
+  const record = { kind: 'incoming', value: { from, terms: parameters, reference } } as const;
   const key = recordKey('incoming', migrationId);
   state.emit({ type: 'persist', token: 'incoming', key, record });
 }
 
 /** The source asks to continue after a restart of either agent. */
 export function reattachAfterRestart(state: DestinationState): void {
-  const { terms } = state;
-  const isAnswering = state.isReattaching && state.busy === 'prepareIncoming';
-  const isHere = state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
+  const { terms: parameters } = state;
+  const isAnswering = state.isReattaching && state.pendingOperation === 'prepareIncoming';
+  const isReceivingOrLoaded =
+    state.phase === 'receiving' || state.phase === 'loaded' || isAnswering;
   if (state.phase === 'discarding') return reattach(state);
-  if (!isHere || terms === null || !isReattachable(terms)) {
+  if (!isReceivingOrLoaded || parameters === null || !isReattachable(parameters)) {
     const what = `the transfer of "${state.guestName}" cannot continue after the agent restart: the destination cannot resume this migration from where it stopped (its phase: ${state.phase})`;
     return fail(
       state,
       new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Start the migration again.' }),
     );
   }
-  state.isCut = false;
+  state.isLinkInterrupted = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   // If an earlier request to continue is still being handled, its reply serves for this one too.
-  if (!isAnswering) resumeIncoming(state, terms);
+  if (!isAnswering) resumeIncoming(state, parameters);
 }
 
-export function resumeIncoming(state: DestinationState, terms: MigrationTerms): void {
+export function resumeIncoming(state: DestinationState, parameters: MigrationParameters): void {
   state.receivedInFlight = 0;
   state.forgetComparison();
   state.enter('preparing', 'checking which pages were already received');
   state.isReattaching = true;
-  openIncoming(state, { type: 'resumeIncoming', terms: termsOfAttempt(terms, state.attempt) });
+  openIncoming(state, {
+    type: 'resumeIncoming',
+    terms: parametersForAttempt(parameters, state.attempt),
+  });
 }
 
-export function hashReceived(
+export function hashReceivedPages(
   state: DestinationState,
   request: MigrationMessage & { type: 'heldRequest' },
 ): void {
@@ -100,7 +104,7 @@ export function hashReceived(
   state.emit({ type: 'hashReceived', firstPage, pageCount, key });
 }
 
-export function receivedHashed(
+export function onReceivedPagesHashed(
   state: DestinationState,
   firstPage: number,
   outcome: Outcome<Uint8Array>,

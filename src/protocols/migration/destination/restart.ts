@@ -7,38 +7,38 @@ import { isReattachable } from '../types.ts';
 import { prepare } from './arrival.ts';
 import { afterDiscard, fail } from './discard.ts';
 import { reattach } from './interruption.ts';
-import { clear, mayHandOn } from './loss.ts';
+import { canReuseReceivedMemory, discardForRestart } from './loss.ts';
 import { resumeIncoming } from './reattach.ts';
 import type { DestinationState } from './state.ts';
 
 /** Handles a repeated `prepareRequest` for a migration that is already in progress here. */
 export function restartArrival(state: DestinationState): void {
   if (state.phase === 'discarding') return reattach(state);
-  const { terms } = state;
-  if (!state.isUndecided || terms === null || isReattachable(terms)) return;
-  state.isCut = false;
+  const { terms: parameters } = state;
+  if (!state.isUndecided || parameters === null || isReattachable(parameters)) return;
+  state.isLinkInterrupted = false;
   state.failure = null;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   // An earlier request is still being prepared, and its reply answers this request too.
-  if (state.busy === 'prepareIncoming') return;
-  if (mayHandOn(state)) return resumeIncoming(state, terms);
-  state.isRestartAsked = true;
+  if (state.pendingOperation === 'prepareIncoming') return;
+  if (canReuseReceivedMemory(state)) return resumeIncoming(state, parameters);
+  state.isRestartRequested = true;
   // The destination QEMU may have loaded part of the previous stream, so it is replaced.
-  if (state.phase !== 'preparing') clear(state);
-  discardFormer(state);
+  if (state.phase !== 'preparing') discardForRestart(state);
+  discardPreviousAttempt(state);
 }
 
 /** Called when the previous attempt's destination QEMU has been removed. */
-export function cleared(state: DestinationState, outcome: Outcome<void>): void {
-  state.busy = null;
-  if (state.wantDiscard) return afterDiscard(state, outcome);
+export function onPreviousAttemptRemoved(state: DestinationState, outcome: Outcome<void>): void {
+  state.pendingOperation = null;
+  if (state.isDiscardRequested) return afterDiscard(state, outcome);
   if (!outcome.ok) return fail(state, outcome.error);
-  discardFormer(state);
+  discardPreviousAttempt(state);
 }
 
-function discardFormer(state: DestinationState): void {
-  if (!state.isRestartAsked || state.busy !== null || state.terms === null) return;
-  state.isRestartAsked = false;
+function discardPreviousAttempt(state: DestinationState): void {
+  if (!state.isRestartRequested || state.pendingOperation !== null || state.terms === null) return;
+  state.isRestartRequested = false;
   // A source without a digest key is of an older release, which knows one transfer id only. It
   // starts over only after the link has closed, so nothing of its first copy is left.
   if (state.terms.digestKey !== undefined) state.attempt += 1;

@@ -18,9 +18,9 @@ const COMPARE_TIMEOUT_US = 180_000_000;
  * lets a restarted agent find the VM, so it is deleted only if the permanent one is durable or the
  * VM's process is gone.
  */
-export function afterGuestRecord(state: DestinationState, outcome: Outcome<unknown>): void {
+export function afterGuestRecordStored(state: DestinationState, outcome: Outcome<unknown>): void {
   if (!state.isCompared) awaitComparison(state);
-  if (outcome.ok || state.isGone) return forgetArrival(state);
+  if (outcome.ok || state.isGone) return deleteArrivalRecord(state);
   state.isRecordSettled = true;
   finishWhenCompared(state);
 }
@@ -34,7 +34,7 @@ export function awaitComparison(state: DestinationState): void {
   state.emit({ type: 'setTimer', id: 'compare', atUs });
 }
 
-export function forgetArrival(state: DestinationState): void {
+export function deleteArrivalRecord(state: DestinationState): void {
   const key = recordKey('arrival', state.options.migrationId);
   state.emit({ type: 'forget', token: 'arrivalForgotten', key });
 }
@@ -43,8 +43,8 @@ export function forgetArrival(state: DestinationState): void {
  * Called after the attempt to delete the migration's arrival record. A failure is only logged,
  * because the agent cleans up leftover records when it next starts.
  */
-export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>): void {
-  if (!outcome.ok) state.note('record kept', outcome.error.message);
+export function onArrivalRecordDeleted(state: DestinationState, outcome: Outcome<void>): void {
+  if (!outcome.ok) state.logDecision('record kept', outcome.error.message);
   if (state.phase === 'discarding') return finish(state, resultOf(state));
   state.isRecordSettled = true;
   finishWhenCompared(state);
@@ -53,7 +53,7 @@ export function arrivalForgotten(state: DestinationState, outcome: Outcome<void>
 /**
  * Called when the comparison of the VM's memory with the source's has completed or was abandoned.
  */
-export function comparisonOver(state: DestinationState): void {
+export function onComparisonEnded(state: DestinationState): void {
   state.isCompared = true;
   finishWhenCompared(state);
 }
@@ -63,7 +63,7 @@ export function comparisonOver(state: DestinationState): void {
  * arrived, in case the acknowledgement of the last pages was lost. A restarted agent has not seen
  * them arrive, so the source must ask again once this session has ended.
  */
-export function sayRuns(state: DestinationState): void {
+export function reportRunning(state: DestinationState): void {
   const { begin } = state.options;
   const isUnseen = begin.type === 'arrived' && begin.record.postcopy === true;
   const isWhole = !isUnseen && !state.awaitsMemory && state.failure === null;

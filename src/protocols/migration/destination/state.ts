@@ -6,7 +6,7 @@ import type { OwnershipCommand } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { isComparedAfterwards, pageCountOf } from '../page-space.ts';
-import type { MigrationMessage, MigrationTerms } from '../types.ts';
+import type { MigrationMessage, MigrationParameters } from '../types.ts';
 import type {
   DestinationBeginning,
   DestinationEffect,
@@ -16,7 +16,7 @@ import type {
   OpenIncoming,
 } from './types.ts';
 
-const BEFORE_FENCED: ReadonlySet<DestinationPhase> = new Set([
+const PHASES_BEFORE_FREEZE: ReadonlySet<DestinationPhase> = new Set([
   'preparing',
   'receiving',
   'loading',
@@ -27,12 +27,12 @@ const BEFORE_FENCED: ReadonlySet<DestinationPhase> = new Set([
  * The migration's parameters as the source sent them. Null after an agent restart if the VM had
  * already fully arrived and only awaits its commit.
  */
-export function termsOf(begin: DestinationBeginning): MigrationTerms | null {
+export function initialParameters(begin: DestinationBeginning): MigrationParameters | null {
   if (begin.type === 'arrived') return null;
   return begin.type === 'asked' ? begin.terms : begin.record.terms;
 }
 
-export function nameOf(begin: DestinationBeginning): {
+export function vmNameAndEpoch(begin: DestinationBeginning): {
   readonly guestName: string;
   readonly epoch: number;
 } {
@@ -58,19 +58,19 @@ export class DestinationState {
    * The hypervisor operation in progress. `clearing` destroys a partly received VM whose transfer
    * was interrupted.
    */
-  busy: 'prepareIncoming' | 'load' | 'clearing' | null = null;
-  hasAskedProgram = false;
+  pendingOperation: 'prepareIncoming' | 'load' | 'clearing' | null = null;
+  hasAskedEmbedder = false;
   /** The hypervisor operation that begins once the embedder's program has accepted the VM. */
-  awaitsProgram: OpenIncoming | null = null;
+  effectAwaitingEmbedder: OpenIncoming | null = null;
 
   // Recovery from a broken link
   readonly resumeGraceMs: number;
-  isCut = false;
+  isLinkInterrupted = false;
   /** This host has seen the migration's `prepare` entry in the replicated log. */
   isPrepared = false;
 
   // Recovery from an agent restart
-  readonly terms: MigrationTerms | null;
+  readonly terms: MigrationParameters | null;
   hasIncomingRecord = false;
   /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
   keepsPages = false;
@@ -80,13 +80,13 @@ export class DestinationState {
    */
   needsReattach = false;
   /** The source was sent `started`, which a broken link may have lost. */
-  hasSaidStarted = false;
+  hasSentStarted = false;
   isReattaching = false;
   /**
    * The source asked to start the transfer over. That waits until the previous attempt's VM process
    * has been destroyed.
    */
-  isRestartAsked = false;
+  isRestartRequested = false;
   /** How often the copy has started over. The source learns it from `prepareReply`. */
   attempt = 0;
   receivedInFlight = 0;
@@ -97,7 +97,7 @@ export class DestinationState {
   /**
    * The source reported that it has frozen the VM (`fenced`) while this host was still loading it.
    */
-  isFenced = false;
+  isSourceFrozen = false;
   /** The last command that this host proposed to the replicated log, kept for a retry. */
   command: OwnershipCommand | null = null;
   /**
@@ -120,7 +120,7 @@ export class DestinationState {
   awaitsMemory = false;
 
   // Aborting
-  wantDiscard = false;
+  isDiscardRequested = false;
   isDiscarding = false;
 
   // Verifying the received data against the source's page digests
@@ -141,14 +141,14 @@ export class DestinationState {
   constructor(options: DestinationOptions) {
     this.options = options;
     const { begin } = options;
-    const terms = termsOf(begin);
-    const { guestName, epoch } = nameOf(begin);
-    this.terms = terms;
+    const parameters = initialParameters(begin);
+    const { guestName, epoch } = vmNameAndEpoch(begin);
+    this.terms = parameters;
     this.guestName = guestName;
     this.epoch = epoch;
-    this.pageCount = terms === null ? 0 : pageCountOf(terms);
-    this.resumeGraceMs = terms?.resumeGraceMs ?? 0;
-    this.isCompared = terms === null || !isComparedAfterwards(terms);
+    this.pageCount = parameters === null ? 0 : pageCountOf(parameters);
+    this.resumeGraceMs = parameters?.resumeGraceMs ?? 0;
+    this.isCompared = parameters === null || !isComparedAfterwards(parameters);
   }
 
   /**
@@ -156,7 +156,7 @@ export class DestinationState {
    * frozen the VM meanwhile learns the outcome from the log.
    */
   get isUndecided(): boolean {
-    return BEFORE_FENCED.has(this.phase);
+    return PHASES_BEFORE_FREEZE.has(this.phase);
   }
 
   /**
@@ -191,7 +191,7 @@ export class DestinationState {
     this.emit({ type: 'send', after: null, message });
   }
 
-  note(what: string, reason: string): void {
+  logDecision(what: string, reason: string): void {
     this.emit({ type: 'decided', what, reason });
   }
 

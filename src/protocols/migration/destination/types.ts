@@ -9,7 +9,7 @@ import type {
   CommonEffect,
   CommonInput,
   IncomingRecord,
-  MigrationTerms,
+  MigrationParameters,
 } from '../types.ts';
 
 export type DestinationPhase =
@@ -62,9 +62,9 @@ export type DestinationInput =
   | { readonly type: 'cancel' };
 
 export type OpenIncoming =
-  | { readonly type: 'prepareIncoming'; readonly terms: MigrationTerms }
+  | { readonly type: 'prepareIncoming'; readonly terms: MigrationParameters }
   /** Continues a partly received VM over the current link. Answered with `prepared`. */
-  | { readonly type: 'resumeIncoming'; readonly terms: MigrationTerms };
+  | { readonly type: 'resumeIncoming'; readonly terms: MigrationParameters };
 
 export type DestinationEffect =
   | CommonEffect
@@ -106,7 +106,7 @@ export interface DestinationOptions {
 }
 
 export type DestinationBeginning =
-  | { readonly type: 'asked'; readonly terms: MigrationTerms }
+  | { readonly type: 'asked'; readonly terms: MigrationParameters }
   /**
    * An earlier agent process died after the source had frozen the VM, but before the migration
    * finished. `isAlive` says whether the VM's process here survived.

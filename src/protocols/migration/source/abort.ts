@@ -28,9 +28,9 @@ export function fail(state: SourceState, error: DwcpError): void {
  * page transfers first, which the source sees as a protocol error. In that case the cause that the
  * destination reports replaces the protocol error.
  */
-export function peerGaveUp(state: SourceState, error: DwcpError): void {
-  if (state.wantAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
-  state.failure = staysHere(error, state.options.terms.guestName);
+export function onPeerAborted(state: SourceState, error: DwcpError): void {
+  if (state.pendingAbort?.code !== 'ERR_DWCP_PROTOCOL') return fail(state, error);
+  state.failure = withVmLocationHint(error, state.options.terms.guestName);
 }
 
 /**
@@ -40,27 +40,27 @@ export function peerGaveUp(state: SourceState, error: DwcpError): void {
  */
 export function abort(state: SourceState, error: DwcpError, tellPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
-  if (state.wantAbort !== null) return;
-  state.wantAbort = error;
-  state.failure = staysHere(error, state.options.terms.guestName);
+  if (state.pendingAbort !== null) return;
+  state.pendingAbort = error;
+  state.failure = withVmLocationHint(error, state.options.terms.guestName);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
   if (state.isProposed) state.emit({ type: 'insist', command: abortCommand(state, error) });
   if (tellPeer && state.phase !== 'idle' && state.phase !== 'proposing') {
     state.send({ type: 'abort', errorCode: error.code, reason: error.message });
   }
   const mustWait =
-    state.busy === 'openOutgoing' ||
-    state.busy === 'fence' ||
-    state.busy === 'digests' ||
-    state.busy === 'unfence' ||
-    state.busy === 'persistFence';
-  state.note('giving up', error.message);
+    state.pendingOperation === 'openOutgoing' ||
+    state.pendingOperation === 'fence' ||
+    state.pendingOperation === 'digests' ||
+    state.pendingOperation === 'unfence' ||
+    state.pendingOperation === 'persistFence';
+  state.logDecision('giving up', error.message);
   state.enter('aborting', error.message);
   if (!mustWait) abortNow(state);
 }
 
 /** Adds the VM's location to the hint, because an operator asks that first. */
-function staysHere(error: DwcpError, guestName: string): DwcpError {
+function withVmLocationHint(error: DwcpError, guestName: string): DwcpError {
   const where = `"${guestName}" keeps running at the source.`;
   return new DwcpError(error.code, error.message, {
     hint: error.hint === null ? where : `${where} ${error.hint}`,
@@ -75,15 +75,15 @@ function staysHere(error: DwcpError, guestName: string): DwcpError {
  */
 export function abortNow(state: SourceState): void {
   state.enter('aborting', state.reason);
-  if (!state.isOpen) return forgetFence(state);
-  state.busy = 'abortGuest';
+  if (!state.isOpen) return deleteFreezeRecord(state);
+  state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }
 
 /**
  * Deletes the migration's stored records, so that a restarted agent does not try to continue it.
  */
-export function forgetFence(state: SourceState): void {
+export function deleteFreezeRecord(state: SourceState): void {
   const { migrationId } = state.options.terms;
   if (state.hasOutgoingRecord) {
     const key = recordKey('outgoing', migrationId);

@@ -13,14 +13,14 @@ import type { SourceState } from './state.ts';
  * that may have run on the destination. A VM without writable disks needs no choice, because no
  * disk can be newer than its memory.
  */
-export function needsChoice({
+export function needsOperatorChoice({
   history,
   options,
   mayResume,
-  hasNeverRunThere,
+  hasNeverRunAtDestination,
   isCopyGone,
 }: SourceState): boolean {
-  if (history === null || mayResume || hasNeverRunThere || isCopyGone) return false;
+  if (history === null || mayResume || hasNeverRunAtDestination || isCopyGone) return false;
   const hasResumedHere = history.ranEpoch > options.terms.epoch;
   const hasDisks =
     history.unreportedOn !== null || history.images.some(({ drive }) => drive !== null);
@@ -36,8 +36,8 @@ export function provesNeverRan(state: SourceState, { code }: DwcpError): boolean
   return isOfProcess && state.isPastNoReturn && !state.isPostcopy;
 }
 
-export function awaitChoice(state: SourceState): void {
-  const error = undecidedCopy(state.options.terms.guestName);
+export function awaitOperatorChoice(state: SourceState): void {
+  const error = undecidedCopyError(state.options.terms.guestName);
   state.isAwaitingChoice = true;
   state.isCommitted = false;
   state.failure = error;
@@ -45,7 +45,7 @@ export function awaitChoice(state: SourceState): void {
   state.enter('outcomeUnknown', `${error.message}. ${error.hint}`);
 }
 
-export function undecidedCopy(vm: string): DwcpError {
+export function undecidedCopyError(vm: string): DwcpError {
   const claim = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
   const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {

@@ -7,7 +7,7 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
 
 /** The retry interval when the cluster's log rejects a proposal or the peer does not answer. */
-export const ASK_AGAIN_US = 1_000_000;
+export const QUERY_RETRY_US = 1_000_000;
 
 /**
  * Waits for the destination to confirm that the VM runs there. The source keeps its stopped VM
@@ -16,15 +16,15 @@ export const ASK_AGAIN_US = 1_000_000;
 export function awaitRunning(state: SourceState): void {
   const { to } = state.options;
   state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  state.confirmByUs = state.nowUs + OUTCOME_TIMEOUT_US;
-  state.setTimer('outcome', ASK_AGAIN_US);
-  if (!state.linkIsUp) return unconfirmed(state, `${to} is not connected`);
-  if (state.options.isRestored) askPeer(state);
+  state.confirmDeadlineUs = state.nowUs + OUTCOME_TIMEOUT_US;
+  state.setTimer('outcome', QUERY_RETRY_US);
+  if (!state.linkIsUp) return enterUnconfirmed(state, `${to} is not connected`);
+  if (state.options.isRestored) queryDestination(state);
 }
 
-export function unconfirmed(state: SourceState, why: string): void {
-  const { terms, to } = state.options;
-  const { guestName, epoch } = terms;
+export function enterUnconfirmed(state: SourceState, why: string): void {
+  const { terms: parameters, to } = state.options;
+  const { guestName, epoch } = parameters;
   const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;
   const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
@@ -37,6 +37,6 @@ export function unconfirmed(state: SourceState, why: string): void {
  * Asks the destination whether the VM runs there. Called repeatedly, because the query or its
  * answer may be lost, and an unreachable destination may come back.
  */
-export function askPeer(state: SourceState): void {
+export function queryDestination(state: SourceState): void {
   state.send({ type: 'resumedQuery', ...(state.isPostcopy && { postcopy: true }) });
 }

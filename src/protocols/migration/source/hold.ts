@@ -12,9 +12,9 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import type { LadderRound } from '../ladder.ts';
 import { fail } from './abort.ts';
 import type { HoldState } from './hold-state.ts';
-import { prepareCommand, refusedPrepare } from './log.ts';
+import { prepareCommand, prepareRefusedError } from './log.ts';
 import { nextRound } from './rounds.ts';
-import { type SourceState, unreachablePeer } from './state.ts';
+import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
 const CONFIRM_TIMEOUT_MS = 5_000;
@@ -26,14 +26,14 @@ const RETRY_US = 10_000_000;
 const STALLED_PAUSE_US_MAX = 30_000_000;
 
 /** The phases after the log has accepted the migration, and before the VM is paused. */
-const COPYING: ReadonlySet<SourcePhase> = new Set([
+const COPYING_PHASES: ReadonlySet<SourcePhase> = new Set([
   'preparing',
   'opening',
   'precopy',
   'reattaching',
 ]);
 
-export function heldRoundDone(state: SourceState, hold: HoldState, round: LadderRound): void {
+export function onHeldRoundDone(state: SourceState, hold: HoldState, round: LadderRound): void {
   const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.predict(round);
   const limitMs = state.ladder.maxDowntimeMs;
   // More rounds would not shorten the scan.
@@ -45,7 +45,7 @@ export function heldRoundDone(state: SourceState, hold: HoldState, round: Ladder
   state.reason = fits
     ? 'the copy is current'
     : `the VM writes too fast for the downtime limit of ${limitMs} ms`;
-  if (hold.downtimeMs === null) state.note('holding', state.reason);
+  if (hold.downtimeMs === null) state.logDecision('holding', state.reason);
   hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_MS;
   const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
   // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
@@ -62,8 +62,8 @@ function beginSeries(state: SourceState, hold: HoldState, atUs: number): void {
 }
 
 /** Ends the pause between two series. */
-export function wake(state: SourceState): void {
-  if (state.phase === 'precopy' && state.busy === null) nextRound(state);
+export function resumeHeldRounds(state: SourceState): void {
+  if (state.phase === 'precopy' && state.pendingOperation === null) nextRound(state);
 }
 
 /** Called when a transfer opens: after an agent restart the copy is not known to be current. */
@@ -73,7 +73,7 @@ export function forgetPrediction(state: SourceState): void {
   beginSeries(state, state.hold, state.nowUs);
 }
 
-export function clockRead(state: SourceState, wallMs: number): void {
+export function onWallClock(state: SourceState, wallMs: number): void {
   const { hold } = state;
   const { cutoverAt = Number.POSITIVE_INFINITY } = state.options.terms;
   if (hold === null || !hold.phases.is('holding') || state.predictedDowntimeMs === null) return;
@@ -84,79 +84,85 @@ export function clockRead(state: SourceState, wallMs: number): void {
 export function cutover(state: SourceState): void {
   const { hold } = state;
   const { migrationId } = state.options.terms;
-  if (hold === null) return answer(state, failed(notHeld(migrationId)));
-  if (state.wantAbort !== null) return answer(state, failed(state.wantAbort));
-  if (!hold.isHeld) return answer(state, succeeded(undefined));
+  if (hold === null) return answerCutover(state, failed(notHeldError(migrationId)));
+  if (state.pendingAbort !== null) return answerCutover(state, failed(state.pendingAbort));
+  if (!hold.isHeld) return answerCutover(state, succeeded(undefined));
   if (!hold.phases.is('holding')) return;
   hold.problem = null;
   hold.requestedUs = state.nowUs;
   // The migration's first checks are still to come.
   const isNew = state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
-  if (isNew) return release(state, hold);
+  if (isNew) return beginCutover(state, hold);
   hold.phases.enter('preflight');
-  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
+  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   state.emit({ type: 'recheck' });
   // Catch up with the VM while the checks run.
-  wake(state);
+  resumeHeldRounds(state);
 }
 
-export function rechecked(state: SourceState, outcome: Outcome<void>): void {
+export function onLocalRecheckDone(state: SourceState, outcome: Outcome<void>): void {
   const { hold } = state;
-  if (hold === null || state.wantAbort !== null) return;
-  if (!outcome.ok) return refuse(state, hold, outcome.error);
+  if (hold === null || state.pendingAbort !== null) return;
+  if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
   // A destination that is still preparing is making the same check now.
-  if (!hold.canPeerRecheck || state.phase !== 'precopy') return confirm(state, hold);
-  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
+  if (!hold.canPeerRecheck || state.phase !== 'precopy') return confirmCutoverInLog(state, hold);
+  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   hold.phases.enter('admitting');
   hold.rechecks += 1;
   state.send({ type: 'recheck', serial: hold.rechecks });
   state.setTimer('recheck', RECHECK_TIMEOUT_US);
 }
 
-export function peerRechecked(state: SourceState, serial: number, outcome: Outcome<void>): void {
+export function onPeerRecheckDone(
+  state: SourceState,
+  serial: number,
+  outcome: Outcome<void>,
+): void {
   const { hold } = state;
-  if (!hold?.phases.is('admitting') || serial !== hold.rechecks || state.wantAbort !== null) return;
+  if (!hold?.phases.is('admitting') || serial !== hold.rechecks || state.pendingAbort !== null)
+    return;
   state.cancelTimer('recheck');
-  if (outcome.ok) confirm(state, hold);
-  else refuse(state, hold, outcome.error);
+  if (outcome.ok) confirmCutoverInLog(state, hold);
+  else refuseCutover(state, hold, outcome.error);
 }
 
 /** Stops waiting for the destination's check, if a cutover does. */
 export function abandonRecheck(state: SourceState, cause: DwcpError): void {
-  peerRechecked(state, state.hold?.rechecks ?? 0, failed(cause));
+  onPeerRecheckDone(state, state.hold?.rechecks ?? 0, failed(cause));
 }
 
-function confirm(state: SourceState, hold: HoldState): void {
+function confirmCutoverInLog(state: SourceState, hold: HoldState): void {
   hold.phases.enter('confirming');
   const command = prepareCommand(state);
   state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: CONFIRM_TIMEOUT_MS });
 }
 
-export function cutoverConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onCutoverConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   const { hold } = state;
-  if (hold === null || state.wantAbort !== null) return;
-  if (!outcome.ok) return refuse(state, hold, outcome.error);
-  if (!outcome.value.ok) return fail(state, refusedPrepare(state, outcome.value));
-  if (!state.linkIsUp) return refuse(state, hold, unreachablePeer(state.options.to));
-  release(state, hold);
+  if (hold === null || state.pendingAbort !== null) return;
+  if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
+  if (!outcome.value.ok) return fail(state, prepareRefusedError(state, outcome.value));
+  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
+  beginCutover(state, hold);
 }
 
-function release(state: SourceState, hold: HoldState): void {
+function beginCutover(state: SourceState, hold: HoldState): void {
   hold.phases.enter('cuttingOver');
-  state.note('cutover', 'the checks have passed');
+  state.logDecision('cutover', 'the checks have passed');
   if (state.phase === 'precopy') state.reason = 'cutting over';
-  answer(state, succeeded(undefined));
-  wake(state);
+  answerCutover(state, succeeded(undefined));
+  resumeHeldRounds(state);
 }
 
-function refuse(state: SourceState, hold: HoldState, cause: DwcpError): void {
-  answer(state, failed(stayHeld(state, hold, cause)));
+function refuseCutover(state: SourceState, hold: HoldState, cause: DwcpError): void {
+  answerCutover(state, failed(stayHeld(state, hold, cause)));
 }
 
 /** Gives up a cutover that has not paused the VM yet. False if the migration cannot be held again. */
 export function holdAgain(state: SourceState, cause: DwcpError): boolean {
   const { hold } = state;
-  if (hold === null || hold.isHeld || hold.isThrottled || !COPYING.has(state.phase)) return false;
+  if (hold === null || hold.isHeld || hold.isThrottled || !COPYING_PHASES.has(state.phase))
+    return false;
   stayHeld(state, hold, cause);
   beginSeries(state, hold, state.nowUs);
   return true;
@@ -170,11 +176,11 @@ function stayHeld(state: SourceState, hold: HoldState, cause: DwcpError): DwcpEr
   hold.problem = new DwcpError(cause.code, `no cutover: ${cause.message}`, { hint, cause });
   hold.requestedUs = null;
   hold.retryAtUs = state.nowUs + RETRY_US;
-  state.note('holding', hold.problem.message);
+  state.logDecision('holding', hold.problem.message);
   return hold.problem;
 }
 
-function answer(state: SourceState, outcome: Outcome<void>): void {
+function answerCutover(state: SourceState, outcome: Outcome<void>): void {
   state.emit({ type: 'cutoverAnswered', outcome });
 }
 
@@ -182,20 +188,20 @@ function answer(state: SourceState, outcome: Outcome<void>): void {
  * Ends a held migration that the log no longer lists, for example because another host has claimed
  * the VM. An applied state may be a replay of old entries, so the log is asked first.
  */
-export function appliedWhileHeld(state: SourceState, vm: VmOwnership | null): void {
+export function onOwnershipAppliedWhileHeld(state: SourceState, vm: VmOwnership | null): void {
   const { hold } = state;
-  if (hold === null || hold.isAskingLog || !COPYING.has(state.phase)) return;
+  if (hold === null || hold.isAskingLog || !COPYING_PHASES.has(state.phase)) return;
   if (vm?.migration?.migrationId === state.options.terms.migrationId) return;
   hold.isAskingLog = true;
   state.emit({ type: 'propose', token: 'held', command: prepareCommand(state), timeoutMs: null });
 }
 
-export function holdConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onHoldConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.hold !== null) state.hold.isAskingLog = false;
-  if (outcome.ok && !outcome.value.ok) fail(state, refusedPrepare(state, outcome.value));
+  if (outcome.ok && !outcome.value.ok) fail(state, prepareRefusedError(state, outcome.value));
 }
 
-export function notHeld(migrationId: string): DwcpError {
+export function notHeldError(migrationId: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `migration ${migrationId} is not held`, {
     hint: 'It switches over by itself. See its progress with: dwcp migrations',
   });

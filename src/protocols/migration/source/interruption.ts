@@ -7,21 +7,21 @@
  * the VM is stopped. The wait ends at once if the peer's certificate is refused.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { StartOver } from '../errors.ts';
-import { isReattachable, outlivesAgents } from '../types.ts';
+import { StartOverError } from '../errors.ts';
+import { isReattachable, survivesAgentRestart } from '../types.ts';
 import { fail } from './abort.ts';
-import { sendFenced } from './fence.ts';
+import { sendFrozen } from './freeze.ts';
 import { holdAgain } from './hold.ts';
-import { askReceivedAgain, reattachAfterRestart, startOver } from './reattach.ts';
+import { reattachAfterRestart, repeatHashRequests, startOver } from './reattach.ts';
 import { nextRound } from './rounds.ts';
-import { type SourceState, unreachablePeer } from './state.ts';
+import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
 /** Each new start sends all memory again, so a destination QEMU that always dies ends the migration. */
 const START_OVERS_MAX = 3;
 
 /** The phases that wait for a broken link to recover. Earlier phases have no progress to lose. */
-const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
+const LINK_WAIT_PHASES: ReadonlySet<SourcePhase> = new Set([
   'opening',
   'precopy',
   'reattaching',
@@ -35,84 +35,91 @@ const HOLDS_OUT: ReadonlySet<SourcePhase> = new Set([
  * The phases in which the source has reported that all memory is sent (the `copied` message). A
  * broken link may have lost that message, so it is sent again after a reconnect.
  */
-const HAS_COPIED: ReadonlySet<SourcePhase> = new Set(['awaitLoaded', 'fencing', 'fencePersisting']);
+const COPIED_PHASES: ReadonlySet<SourcePhase> = new Set([
+  'awaitLoaded',
+  'fencing',
+  'fencePersisting',
+]);
 
 /** The time that a peer with a revoked certificate gets to reconnect with a new certificate. */
 const RENEWAL_MS = 15_000;
 
-export function interrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
-  if (isRefusal || !holdsOut(state) || graceMs(state) === 0) return fail(state, error);
+export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
+  if (isRefusal || !canWaitForLink(state) || graceMs(state) === 0) return fail(state, error);
   // The VM would stay throttled for up to an hour, and then switch over with nobody watching.
   if (state.hold?.isThrottled && state.stoppedAtUs === null) return fail(state, error);
   // The link is down already: only the reason changes.
-  if (state.cut !== null) {
-    state.cut = { ...state.cut, error };
+  if (state.linkOutage !== null) {
+    state.linkOutage = { ...state.linkOutage, error };
     return;
   }
-  state.cut = { sinceUs: state.nowUs, error };
+  state.linkOutage = { sinceUs: state.nowUs, error };
   state.cuts += 1;
   holdAgain(state, error);
-  state.isRoundCut = true;
-  state.note('interrupted', `${error.message}; waiting for ${seconds(graceMs(state))} s`);
-  limitWait(state);
+  state.isRoundInterrupted = true;
+  state.logDecision(
+    'interrupted',
+    `${error.message}; waiting for ${formatSeconds(graceMs(state))} s`,
+  );
+  setGraceTimer(state);
 }
 
 /**
  * Sets how long to wait for a broken link to recover. Called again when the VM is paused, because
  * waiting then counts as downtime and gets a shorter limit.
  */
-export function limitWait(state: SourceState): void {
-  if (state.cut !== null) state.setTimer('grace', graceMs(state) * 1000);
+export function setGraceTimer(state: SourceState): void {
+  if (state.linkOutage !== null) state.setTimer('grace', graceMs(state) * 1000);
 }
 
-export function graceOver(state: SourceState): void {
-  const { cut } = state;
-  if (cut === null || !holdsOut(state)) return;
+export function onGraceExpired(state: SourceState): void {
+  const { linkOutage } = state;
+  if (linkOutage === null || !canWaitForLink(state)) return;
   const { to } = state.options;
-  const what = `the link to ${to} was down for ${seconds((state.nowUs - cut.sinceUs) / 1000)} s`;
+  const what = `the link to ${to} was down for ${formatSeconds((state.nowUs - linkOutage.sinceUs) / 1000)} s`;
   const grace = state.hold === null ? 'migrations.resumeGraceMs' : 'what a held migration waits';
   const limit = state.stoppedAtUs === null ? grace : 'the downtime limit';
-  const isRenewal = cut.error.code === 'ERR_DWCP_IDENTITY';
+  const isRenewal = linkOutage.error.code === 'ERR_DWCP_IDENTITY';
   const code = isRenewal ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
-  const error = new DwcpError(code, `${what}: ${cut.error.message}`, {
+  const error = new DwcpError(code, `${what}: ${linkOutage.error.message}`, {
     hint: `The outage exceeded ${isRenewal ? 'the time allowed for a new certificate' : limit}. Start the migration again once ${to} is connected.`,
-    cause: cut.error,
+    cause: linkOutage.error,
   });
   fail(state, error);
 }
 
 /** The link is back. Messages may have been lost, so both sides repeat their last step. */
-export function reattached(state: SourceState, peerRestarted: boolean): void {
-  const { cut } = state;
-  if (cut === null || !holdsOut(state)) return;
-  state.cut = null;
+export function onLinkRestored(state: SourceState, peerRestarted: boolean): void {
+  const { linkOutage } = state;
+  if (linkOutage === null || !canWaitForLink(state)) return;
+  state.linkOutage = null;
   state.cancelTimer('grace');
   // This agent restarted and must first check the migration in the replicated log.
   if (state.phase === 'proposing') return;
   if (peerRestarted || state.isTransferLost) {
-    return goesOnIn(state)
+    return canSurviveAgentRestart(state)
       ? reattachAfterRestart(state)
-      : fail(state, unreachablePeer(state.options.to));
+      : fail(state, peerUnreachableError(state.options.to));
   }
-  if (state.phase === 'reattaching') return askReceivedAgain(state);
-  const downMs = (state.nowUs - cut.sinceUs) / 1000;
-  state.note('resumed', `the link was down for ${seconds(downMs)} s`);
+  if (state.phase === 'reattaching') return repeatHashRequests(state);
+  const downMs = (state.nowUs - linkOutage.sinceUs) / 1000;
+  state.logDecision('resumed', `the link was down for ${formatSeconds(downMs)} s`);
   state.send({ type: 'reattach' });
-  if (HAS_COPIED.has(state.phase)) state.send({ type: 'copied' });
-  if (state.phase === 'fencePersisting' && state.isFenceDurable) sendFenced(state);
-  if (state.phase === 'precopy' && state.busy === null) nextRound(state);
+  if (COPIED_PHASES.has(state.phase)) state.send({ type: 'copied' });
+  if (state.phase === 'fencePersisting' && state.isFreezeRecordDurable) sendFrozen(state);
+  if (state.phase === 'precopy' && state.pendingOperation === null) nextRound(state);
 }
 
-function holdsOut({ phase, isReattaching }: SourceState): boolean {
-  return HOLDS_OUT.has(phase) || (phase === 'proposing' && isReattaching);
+function canWaitForLink({ phase, isReattaching }: SourceState): boolean {
+  return LINK_WAIT_PHASES.has(phase) || (phase === 'proposing' && isReattaching);
 }
 
 /**
  * Whether the migration can survive an agent restart in this phase. A paused VM cannot wait that
  * long.
  */
-function goesOnIn({ phase, options }: SourceState): boolean {
-  return outlivesAgents(options.terms) && (phase === 'precopy' || phase === 'reattaching');
+function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
+  return survivesAgentRestart(options.terms) && (phase === 'precopy' || phase === 'reattaching');
 }
 
 /**
@@ -121,13 +128,13 @@ function goesOnIn({ phase, options }: SourceState): boolean {
  * loss of a dedicated connection or of the destination QEMU starts the copy over, whether or not the
  * link is down too.
  */
-export function isOfLink(state: SourceState, error: DwcpError): boolean {
-  if (error instanceof StartOver && state.wantAbort === null) {
+export function tryRecoverFromTransferError(state: SourceState, error: DwcpError): boolean {
+  if (error instanceof StartOverError && state.pendingAbort === null) {
     const mayStartOver = state.phase === 'precopy' && state.startOvers < START_OVERS_MAX;
     if (mayStartOver) startOver(state, error.message);
     if (state.phase === 'reattaching') return true;
   }
-  if (state.cut === null || !goesOnIn(state)) return false;
+  if (state.linkOutage === null || !canSurviveAgentRestart(state)) return false;
   const isNamed = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
   if (!isNamed && isReattachable(state.options.terms)) return false;
   state.isTransferLost = true;
@@ -135,20 +142,20 @@ export function isOfLink(state: SourceState, error: DwcpError): boolean {
 }
 
 /** The progress line's text while the link is down; otherwise null. */
-export function interruptionOf(state: SourceState, nowUs: number): string | null {
-  if (state.cut === null || !holdsOut(state)) return null;
-  const down = seconds((nowUs - state.cut.sinceUs) / 1000);
-  return `link to ${state.options.to} is down for ${down} s of ${seconds(graceMs(state))} s`;
+export function interruptionText(state: SourceState, nowUs: number): string | null {
+  if (state.linkOutage === null || !canWaitForLink(state)) return null;
+  const down = formatSeconds((nowUs - state.linkOutage.sinceUs) / 1000);
+  return `link to ${state.options.to} is down for ${down} s of ${formatSeconds(graceMs(state))} s`;
 }
 
 function graceMs(state: SourceState): number {
-  const isRenewal = state.cut?.error.code === 'ERR_DWCP_IDENTITY';
+  const isRenewal = state.linkOutage?.error.code === 'ERR_DWCP_IDENTITY';
   const { resumeGraceMs: allowedMs } = state.options.terms;
   const resumeGraceMs = isRenewal ? Math.min(allowedMs, RENEWAL_MS) : allowedMs;
   const { maxDowntimeMs } = state.ladder;
   return state.stoppedAtUs === null ? resumeGraceMs : Math.min(resumeGraceMs, maxDowntimeMs);
 }
 
-function seconds(ms: number): string {
+function formatSeconds(ms: number): string {
   return ms < 10_000 ? (ms / 1000).toFixed(1) : (ms / 1000).toFixed(0);
 }

@@ -5,18 +5,18 @@ import { DwcpError } from '../../../util/errors.ts';
 import type { SourceState } from './state.ts';
 
 export function prepareCommand(state: SourceState): OwnershipCommand {
-  const { terms, self, to } = state.options;
-  const { guestName: vm, epoch, migrationId } = terms;
+  const { terms: parameters, self, to } = state.options;
+  const { guestName: vm, epoch, migrationId } = parameters;
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
   // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
   // upgraded. `state.history` is null until that upgrade.
-  const isMarked = (terms.disks ?? []).length > 0 && state.history !== null;
+  const isMarked = (parameters.disks ?? []).length > 0 && state.history !== null;
   return isMarked ? { ...prepare, copiesDisks: true } : prepare;
 }
 
 export function abortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
-  const { terms, self } = state.options;
-  const { guestName: vm, epoch, migrationId } = terms;
+  const { terms: parameters, self } = state.options;
+  const { guestName: vm, epoch, migrationId } = parameters;
   const reason = message.slice(0, REASON_LENGTH_MAX);
   return { type: 'abort', vm, epoch: epoch - 1, migrationId, host: self, reason };
 }
@@ -24,7 +24,7 @@ export function abortCommand(state: SourceState, { message }: DwcpError): Owners
 /** Reasons are short, because every replica keeps them until its log is compacted. */
 const REASON_LENGTH_MAX = 200;
 
-export function refusedPrepare(
+export function prepareRefusedError(
   state: SourceState,
   { code, vm }: OwnershipAnswer & { ok: false },
 ): DwcpError {

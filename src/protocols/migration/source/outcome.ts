@@ -17,11 +17,22 @@ import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/type
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isRecovered } from '../../recovery/record.ts';
 import { isComparedAfterwards } from '../page-space.ts';
-import { awaitChoice, needsChoice } from './claimed-copy.ts';
-import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
+import { awaitOperatorChoice, needsOperatorChoice } from './claimed-copy.ts';
+import {
+  awaitRunning,
+  enterUnconfirmed,
+  QUERY_RETRY_US,
+  queryDestination,
+} from './confirmation.ts';
 import { abortCommand } from './log.ts';
 import { recordOutdated } from './outdated.ts';
-import { isShort, keepAsking, runsThere, startPostcopy, wholeAfterAll } from './postcopy.ts';
+import {
+  completeIfDestinationHasAllPages,
+  isDestinationMissingPages,
+  keepQueryingDestination,
+  onRunningAtDestination,
+  startPostcopy,
+} from './postcopy.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 import { startVerification } from './verification.ts';
@@ -31,19 +42,19 @@ import { startVerification } from './verification.ts';
  * so it is looked up in the replicated log.
  */
 export function restore(state: SourceState): void {
-  doubt(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
+  enterOutcomeUnknown(state, new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'this agent restarted'));
 }
 
 /** The VM was resumed here before the agent restarted, so the operator has nothing left to choose. */
-export function foundRunning(state: SourceState): void {
+export function onFoundRunning(state: SourceState): void {
   state.mayResume = true;
-  if (state.isAwaitingChoice) ask(state);
+  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
 }
 
 /** The frozen process has exited, so the operator no longer has to resume or discard it. */
-export function copyGone(state: SourceState): void {
+export function onFrozenCopyExited(state: SourceState): void {
   state.isCopyGone = true;
-  if (state.isAwaitingChoice) ask(state);
+  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -51,26 +62,26 @@ export function copyGone(state: SourceState): void {
  * committed, so the source must not resume the VM. It proposes an abort instead, and the log's
  * answer says who owns the VM.
  */
-export function doubt(state: SourceState, cause: DwcpError): void {
+export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void {
   if (state.phase !== 'fenced' && state.phase !== 'idle') return;
-  const { terms, to } = state.options;
+  const { terms: parameters, to } = state.options;
   state.cause = cause;
   state.cancelTimer('outcome');
-  const message = `"${terms.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
+  const message = `"${parameters.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
   const hint =
     'The VM stays paused until the source learns whether the cluster completed or aborted the migration, which needs a quorum. It then resumes automatically on the right host.';
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', message, { hint });
   state.enter('outcomeUnknown', `${message}. ${hint}`);
-  ask(state);
+  proposeAbortToLearnOwner(state);
 }
 
 /**
  * Finds out who owns the VM by proposing an abort to the replicated log, without a time limit. If
  * the commit came first, the abort changes nothing, and its answer still names the owner.
  */
-export function ask(state: SourceState): void {
-  if (state.isAsking || !isAwaited(state)) return;
-  state.isAsking = true;
+export function proposeAbortToLearnOwner(state: SourceState): void {
+  if (state.isQueryingLog || !isAwaitingOutcome(state)) return;
+  state.isQueryingLog = true;
   const cause =
     state.cause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the source needs to know the outcome');
@@ -78,47 +89,48 @@ export function ask(state: SourceState): void {
   state.emit({ type: 'propose', token: 'abort', command, timeoutMs: null });
 }
 
-export function abortApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
-  state.isAsking = false;
-  if (!isAwaited(state)) return;
+export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+  state.isQueryingLog = false;
+  if (!isAwaitingOutcome(state)) return;
   if (!outcome.ok) {
-    state.note('log', outcome.error.message);
-    return state.setTimer('ask', ASK_AGAIN_US);
+    state.logDecision('log', outcome.error.message);
+    return state.setTimer('ask', QUERY_RETRY_US);
   }
   const { vm } = outcome.value;
-  if (isByUs(state, vm)) return committed(state);
-  if (vm?.owner !== state.options.self) return lost(state, vm);
-  if (isPrepared(state, vm)) return state.setTimer('ask', ASK_AGAIN_US);
-  if (isShort(state)) return lost(state, vm);
+  if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
+  if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
+  if (isPrepared(state, vm)) return state.setTimer('ask', QUERY_RETRY_US);
+  if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
   const { epoch } = state.options.terms;
   if (isRecovered(vm) && !state.peerResumed) {
     // The log may have lost the commit, so only the operator can know that this copy is current.
     const isDecided = state.mayResume || state.isCopyGone || state.history?.ranEpoch === vm.epoch;
-    return isDecided ? claimed(state, 'an operator') : awaitChoice(state);
+    return isDecided ? onClaimed(state, 'an operator') : awaitOperatorChoice(state);
   }
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
     // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
     // current only if the claim directly followed the commit and the destination never resumed it.
-    if (state.peerResumed || vm.epoch > epoch + 1) return outdated(state);
-    return claimed(state, vm.by.operator);
+    if (state.peerResumed || vm.epoch > epoch + 1) return destroyOutdatedCopy(state);
+    return onClaimed(state, vm.by.operator);
   }
-  aborted(state);
+  onAborted(state);
 }
 
-export function applied(state: SourceState, vm: VmOwnership | null): void {
-  if (!isAwaited(state)) return;
-  if (isByUs(state, vm) && !state.options.isRestored) return committed(state);
-  if (!isPrepared(state, vm)) ask(state);
+export function onOwnershipApplied(state: SourceState, vm: VmOwnership | null): void {
+  if (!isAwaitingOutcome(state)) return;
+  if (isOwnedThroughThisMigration(state, vm) && !state.options.isRestored)
+    return onCommitted(state);
+  if (!isPrepared(state, vm)) proposeAbortToLearnOwner(state);
 }
 
 /**
  * Handles the commit, which makes the destination the owner. The frozen source copy is kept until
  * the destination confirms that the VM runs, because it may be the only usable copy.
  */
-function committed(state: SourceState): void {
+function onCommitted(state: SourceState): void {
   if (state.isCommitted) return;
   const { to } = state.options;
-  state.note('commit', `${to} owns the VM`);
+  state.logDecision('commit', `${to} owns the VM`);
   state.isCommitted = true;
   state.failure = null;
   if (state.isPostcopy) {
@@ -126,7 +138,7 @@ function committed(state: SourceState): void {
     return startPostcopy(state);
   }
   state.enter('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  if (state.peerResumed) return resumed(state, state.isWholeThere);
+  if (state.peerResumed) return onPeerResumed(state, state.hasPeerReportedAllPages);
   awaitRunning(state);
 }
 
@@ -134,29 +146,30 @@ function committed(state: SourceState): void {
  * Handles the destination's message that the VM runs there. A message does not prove ownership, so
  * the source destroys its own frozen VM only once it has also seen the commit in the log.
  */
-export function resumed(state: SourceState, isWhole: boolean): void {
-  takeResumed(state, isWhole);
-  if (isAwaited(state) || state.phase === 'verifying') recordOutdated(state);
-  if (state.isAwaitingChoice) ask(state);
+export function onPeerResumed(state: SourceState, isWhole: boolean): void {
+  recordPeerResumed(state, isWhole);
+  if (isAwaitingOutcome(state) || state.phase === 'verifying') recordOutdated(state);
+  if (state.isAwaitingChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
  * Handles a change to the VM's history in the replicated log. If the destination has logged that
  * the VM ran there, that counts as its `resumed` message, which may have been lost.
  */
-export function historyChanged(state: SourceState, history: VmHistory | null): void {
+export function onHistoryChanged(state: SourceState, history: VmHistory | null): void {
   state.history = history;
-  const hasRunThere = history?.ranEpoch === state.options.terms.epoch;
-  if (hasRunThere && isAwaited(state) && !state.peerResumed) resumed(state, false);
+  const hasRunAtDestination = history?.ranEpoch === state.options.terms.epoch;
+  if (hasRunAtDestination && isAwaitingOutcome(state) && !state.peerResumed)
+    onPeerResumed(state, false);
 }
 
-function takeResumed(state: SourceState, isWhole: boolean): void {
+function recordPeerResumed(state: SourceState, isWhole: boolean): void {
   state.peerResumed = true;
-  state.isWholeThere ||= isWhole;
-  if (state.phase === 'postcopy') wholeAfterAll(state);
-  if (state.isPostcopy && isAwaitedToRun(state)) {
+  state.hasPeerReportedAllPages ||= isWhole;
+  if (state.phase === 'postcopy') completeIfDestinationHasAllPages(state);
+  if (state.isPostcopy && isAwaitingPeerResume(state)) {
     state.cancelTimer('outcome');
-    return runsThere(state);
+    return onRunningAtDestination(state);
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   state.cancelTimer('outcome');
@@ -168,30 +181,31 @@ function takeResumed(state: SourceState, isWhole: boolean): void {
   destroySource(state);
 }
 
-export function outcomeTimedOut(state: SourceState): void {
+export function onOutcomeTimeout(state: SourceState): void {
   const { to } = state.options;
-  if (state.phase === 'switching' || state.phase === 'postcopy') return keepAsking(state);
+  if (state.phase === 'switching' || state.phase === 'postcopy')
+    return keepQueryingDestination(state);
   if (state.phase === 'fenced') {
-    return doubt(
+    return enterOutcomeUnknown(
       state,
       new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${to} did not take the VM over in time`),
     );
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
-  const isLate = state.phase === 'committed' && state.nowUs >= state.confirmByUs;
-  if (isLate) unconfirmed(state, 'it does not answer');
-  askPeer(state);
-  state.setTimer('outcome', ASK_AGAIN_US);
+  const isLate = state.phase === 'committed' && state.nowUs >= state.confirmDeadlineUs;
+  if (isLate) enterUnconfirmed(state, 'it does not answer');
+  queryDestination(state);
+  state.setTimer('outcome', QUERY_RETRY_US);
 }
 
 /**
  * Handles an operator's `dwcp vm claim` that gave the VM back to this host. Resumes the VM that is
  * frozen here, unless it may have run on the destination and written to its disks.
  */
-export function claimed(state: SourceState, operator: string): void {
-  if (!isAwaited(state)) return;
-  if (state.peerResumed) return ask(state);
-  if (needsChoice(state)) return awaitChoice(state);
+export function onClaimed(state: SourceState, operator: string): void {
+  if (!isAwaitingOutcome(state)) return;
+  if (state.peerResumed) return proposeAbortToLearnOwner(state);
+  if (needsOperatorChoice(state)) return awaitOperatorChoice(state);
   state.failure = new DwcpError(
     'ERR_DWCP_CANCELLED',
     `the migration of "${state.options.terms.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
@@ -199,41 +213,41 @@ export function claimed(state: SourceState, operator: string): void {
       hint: 'The VM runs at the source again.',
     },
   );
-  state.note('claim', `operator ${operator}`);
-  unfence(state);
+  state.logDecision('claim', `operator ${operator}`);
+  unfreeze(state);
 }
 
-function aborted(state: SourceState): void {
+function onAborted(state: SourceState): void {
   const { code, message } =
     state.cause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
-  state.note('abort', message);
+  state.logDecision('abort', message);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
     hint: `"${state.options.terms.guestName}" runs at the source again; start the migration again.`,
   });
-  unfence(state);
+  unfreeze(state);
 }
 
-function unfence(state: SourceState): void {
+function unfreeze(state: SourceState): void {
   state.isCommitted = false;
   state.isAwaitingChoice = false;
   state.cancelTimer('outcome');
   state.enter('unfencing', state.failure?.message ?? 'the migration was aborted');
   // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes
   // the changes made for the final copy.
-  state.busy = state.isOpen ? 'abortGuest' : 'unfence';
-  state.emit({ type: state.busy });
+  state.pendingOperation = state.isOpen ? 'abortGuest' : 'unfence';
+  state.emit({ type: state.pendingOperation });
 }
 
 /**
  * Destroys the VM that is frozen on this host, which must never run again: the VM has since
  * migrated further, been stopped, or been given to another host by an operator.
  */
-function lost(state: SourceState, vm: VmOwnership | null): void {
+function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.terms;
   const owner = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
-  state.note('lost', owner);
-  if (isShort(state)) {
+  state.logDecision('lost', owner);
+  if (isDestinationMissingPages(state)) {
     state.isLost = true;
     const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${owner}`;
     state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -254,7 +268,7 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
   }
   state.cancelTimer('outcome');
   // Stop waiting for the pending post-copy call, so that the source VM is destroyed at once.
-  if (state.busy === 'postcopy') state.busy = null;
+  if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
   destroySource(state);
 }
 
@@ -262,19 +276,19 @@ function lost(state: SourceState, vm: VmOwnership | null): void {
  * Destroys the source's frozen VM although an operator gave ownership back to this host. The VM has
  * run elsewhere since it was frozen here, so the state here is stale.
  */
-function outdated(state: SourceState): void {
+function destroyOutdatedCopy(state: SourceState): void {
   const what = `the paused process of "${state.options.terms.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
-  state.note('lost', what);
+  state.logDecision('lost', what);
   state.isLost = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
     hint: 'The VM has been given back to the source host. Start it there from its disks.',
   });
   state.cancelTimer('outcome');
-  if (state.busy === 'postcopy') state.busy = null;
+  if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
   destroySource(state);
 }
 
-function isAwaited({ phase }: SourceState): boolean {
+function isAwaitingOutcome({ phase }: SourceState): boolean {
   return (
     phase === 'fenced' ||
     phase === 'outcomeUnknown' ||
@@ -286,12 +300,12 @@ function isAwaited({ phase }: SourceState): boolean {
 }
 
 /** Whether the commit is applied here and the source is waiting to hear that the VM runs. */
-function isAwaitedToRun({ phase }: SourceState): boolean {
+function isAwaitingPeerResume({ phase }: SourceState): boolean {
   return phase === 'committed' || phase === 'unconfirmed' || phase === 'switching';
 }
 
 /** Whether this migration gave the VM its current owner. */
-function isByUs(state: SourceState, vm: VmOwnership | null): boolean {
+function isOwnedThroughThisMigration(state: SourceState, vm: VmOwnership | null): boolean {
   return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
 }
 

@@ -6,9 +6,9 @@
  */
 import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
-import { fenceRecord } from './fence.ts';
+import { buildFreezeRecord } from './freeze.ts';
 import type { SourceState } from './state.ts';
-import { nextDigests, verificationFailed } from './verification.ts';
+import { onVerificationFailed, sendNextDigests } from './verification.ts';
 
 export function recordOutdated(state: SourceState): void {
   if (state.outdatedRecord !== 'none') return;
@@ -17,7 +17,7 @@ export function recordOutdated(state: SourceState): void {
     type: 'persist',
     token: 'outdated',
     key: recordKey('fence', state.options.terms.migrationId),
-    record: { kind: 'fence', value: { ...fenceRecord(state), isOutdated: true } },
+    record: { kind: 'fence', value: { ...buildFreezeRecord(state), isOutdated: true } },
   });
 }
 
@@ -26,9 +26,9 @@ export function recordOutdated(state: SourceState): void {
  * failed, skip the memory comparison and destroy the process now, so that a restarted agent cannot
  * resume it.
  */
-export function outdatedStored(state: SourceState, outcome: Outcome<void>): void {
+export function onOutdatedRecordStored(state: SourceState, outcome: Outcome<void>): void {
   state.outdatedRecord = outcome.ok ? 'written' : 'none';
   if (state.phase !== 'verifying') return;
-  if (outcome.ok) nextDigests(state);
-  else verificationFailed(state, outcome.error);
+  if (outcome.ok) sendNextDigests(state);
+  else onVerificationFailed(state, outcome.error);
 }

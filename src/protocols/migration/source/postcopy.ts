@@ -8,8 +8,13 @@
  * Phases: precopy, fencing, fencePersisting, fenced, switching, postcopy, releasing.
  */
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
-import { ASK_AGAIN_US, askPeer, awaitRunning, unconfirmed } from './confirmation.ts';
-import { limitWait } from './interruption.ts';
+import {
+  awaitRunning,
+  enterUnconfirmed,
+  QUERY_RETRY_US,
+  queryDestination,
+} from './confirmation.ts';
+import { setGraceTimer } from './interruption.ts';
 import { destroySource } from './settlement.ts';
 import type { SourceState } from './state.ts';
 
@@ -21,8 +26,8 @@ export function beginPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
   state.stoppedAtUs = state.nowUs;
   state.enter('fencing', reason);
-  limitWait(state);
-  state.busy = 'fence';
+  setGraceTimer(state);
+  state.pendingOperation = 'fence';
   state.emit({ type: 'stopForPostcopy' });
 }
 
@@ -33,36 +38,36 @@ export function beginPostcopy(state: SourceState, reason: string): void {
 export function startPostcopy(state: SourceState): void {
   const { to } = state.options;
   state.enter('switching', `${to} owns the VM, sending the device state`);
-  state.note('postcopy', 'losing either host now loses the VM');
-  state.busy = 'postcopy';
+  state.logDecision('postcopy', 'losing either host now loses the VM');
+  state.pendingOperation = 'postcopy';
   state.emit({ type: 'postcopy' });
-  if (state.options.isRestored) askPeer(state);
-  if (state.peerResumed) return runsThere(state);
+  if (state.options.isRestored) queryDestination(state);
+  if (state.peerResumed) return onRunningAtDestination(state);
   // The destination may have failed before this host saw the commit. It says so again only if asked.
-  state.setTimer('outcome', ASK_AGAIN_US);
+  state.setTimer('outcome', QUERY_RETRY_US);
 }
 
 /**
  * The destination has confirmed that the VM runs there. The source's copy of the VM is now stale
  * and must never run again.
  */
-export function runsThere(state: SourceState): void {
+export function onRunningAtDestination(state: SourceState): void {
   const { to } = state.options;
   state.failure = null;
-  if (state.isWhole) return destroySource(state);
+  if (state.areAllPagesDelivered) return destroySource(state);
   state.enter(
     'postcopy',
     `post-copy: the VM runs at ${to} and fetches its remaining memory from the source`,
   );
   // If the post-copy stream broke before the destination confirmed that the VM runs, handle that
   // error again in the new phase.
-  if (state.shortBecause !== null) broken(state, state.shortBecause);
+  if (state.postcopyError !== null) onPostcopyBroken(state, state.postcopyError);
 }
 
-export function postcopyDone(state: SourceState, outcome: Outcome<void>): void {
-  if (!outcome.ok) return broken(state, outcome.error);
-  state.isWhole = true;
-  state.note('postcopy', 'the last page is at the destination');
+export function onPostcopyDone(state: SourceState, outcome: Outcome<void>): void {
+  if (!outcome.ok) return onPostcopyBroken(state, outcome.error);
+  state.areAllPagesDelivered = true;
+  state.logDecision('postcopy', 'the last page is at the destination');
   if (state.phase === 'postcopy') return destroySource(state);
   if (state.phase === 'switching') awaitRunning(state);
 }
@@ -70,16 +75,16 @@ export function postcopyDone(state: SourceState, outcome: Outcome<void>): void {
 /**
  * Handles a failure of the post-copy stream or of either end. It never makes a host resume the VM.
  */
-export function broken(state: SourceState, error: DwcpError): void {
-  state.shortBecause = error;
+export function onPostcopyBroken(state: SourceState, error: DwcpError): void {
+  state.postcopyError = error;
   if (state.phase === 'switching') {
-    state.setTimer('outcome', ASK_AGAIN_US);
-    return unconfirmed(state, error.message);
+    state.setTimer('outcome', QUERY_RETRY_US);
+    return enterUnconfirmed(state, error.message);
   }
-  if (state.phase !== 'postcopy' || wholeAfterAll(state)) return;
-  state.setTimer('outcome', ASK_AGAIN_US);
-  const { terms, to } = state.options;
-  const message = `post-copy was interrupted, so "${terms.guestName}" runs at ${to} without all of its memory: ${error.message}`;
+  if (state.phase !== 'postcopy' || completeIfDestinationHasAllPages(state)) return;
+  state.setTimer('outcome', QUERY_RETRY_US);
+  const { terms: parameters, to } = state.options;
+  const message = `post-copy was interrupted, so "${parameters.guestName}" runs at ${to} without all of its memory: ${error.message}`;
   const hint =
     'The missing pages are in the paused source process, which is kept. Keep both hosts up and restore the link between them: if either host fails, the VM is lost.';
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', message, { hint });
@@ -90,22 +95,22 @@ export function broken(state: SourceState, error: DwcpError): void {
  * Completes a broken post-copy if the destination reports that it has all pages. The receiver
  * closes after the last page, so a cut link can lose just the final acknowledgement.
  */
-export function wholeAfterAll(state: SourceState): boolean {
-  if (state.shortBecause === null || !state.isWholeThere) return false;
+export function completeIfDestinationHasAllPages(state: SourceState): boolean {
+  if (state.postcopyError === null || !state.hasPeerReportedAllPages) return false;
   state.failure = null;
   // Stop waiting for the hypervisor to report the end of post-copy: its stream broke, so it never
   // will.
-  if (state.busy === 'postcopy') state.busy = null;
-  postcopyDone(state, succeeded(undefined));
+  if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
+  onPostcopyDone(state, succeeded(undefined));
   return true;
 }
 
-export function keepAsking(state: SourceState): void {
+export function keepQueryingDestination(state: SourceState): void {
   // Only a restarted agent that found no process gives up. `isCopyGone` also covers an exit just
   // before the destination resumed, when the post-copy stream may still report its end.
   if (state.phase === 'postcopy' && state.options.isGone) return endWithoutPages(state);
-  askPeer(state);
-  state.setTimer('outcome', ASK_AGAIN_US);
+  queryDestination(state);
+  state.setTimer('outcome', QUERY_RETRY_US);
 }
 
 /**
@@ -113,13 +118,13 @@ export function keepAsking(state: SourceState): void {
  * destination may have received them all, but has not said so when asked.
  */
 function endWithoutPages(state: SourceState): void {
-  const { terms, to } = state.options;
-  const what = `the source process of "${terms.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
+  const { terms: parameters, to } = state.options;
+  const what = `the source process of "${parameters.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `If the VM hangs on ${to}, stop it and start it again from its disks.`,
   });
   state.isLost = true;
-  if (state.busy === 'postcopy') state.busy = null;
+  if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
   destroySource(state);
 }
 
@@ -127,15 +132,19 @@ function endWithoutPages(state: SourceState): void {
  * Continues post-copy after the link is back. The page transfer resumes by itself, but the
  * destination must be asked to resend any lost bytes of QEMU's return path, such as page requests.
  */
-export function goOn(state: SourceState): void {
+export function continuePostcopy(state: SourceState): void {
   state.send({ type: 'reattach' });
-  askPeer(state);
+  queryDestination(state);
 }
 
 /**
  * Whether the VM has run on the destination while pages are missing, so that no host has a complete
  * copy.
  */
-export function isShort({ isPostcopy, isWhole, peerResumed }: SourceState): boolean {
-  return isPostcopy && peerResumed && !isWhole;
+export function isDestinationMissingPages({
+  isPostcopy,
+  areAllPagesDelivered,
+  peerResumed,
+}: SourceState): boolean {
+  return isPostcopy && peerResumed && !areAllPagesDelivered;
 }

@@ -10,32 +10,32 @@ import type { LadderDecision } from '../ladder.ts';
 import {
   isReattachable,
   type MigrationMessage,
-  olderPeer,
-  outlivesAgents,
+  olderPeerMessage,
   recordKey,
+  survivesAgentRestart,
 } from '../types.ts';
-import { unholdable } from '../unholdable.ts';
+import { cannotHoldError } from '../unholdable.ts';
 import { abort, abortNow } from './abort.ts';
 import { awaitStart } from './early-start.ts';
-import { fence } from './fence.ts';
-import { forgetPrediction, heldRoundDone, holdAgain } from './hold.ts';
-import { interrupted, isOfLink, limitWait } from './interruption.ts';
-import { prepareCommand, refusedPrepare } from './log.ts';
+import { freezeForSwitchover } from './freeze.ts';
+import { forgetPrediction, holdAgain, onHeldRoundDone } from './hold.ts';
+import { onLinkInterrupted, setGraceTimer, tryRecoverFromTransferError } from './interruption.ts';
+import { prepareCommand, prepareRefusedError } from './log.ts';
 import { beginPostcopy } from './postcopy.ts';
-import { askReceived, beginAgain, resumeApplied } from './reattach.ts';
+import { onResumeApplied, reopenTransfer, requestReceivedHashes } from './reattach.ts';
 import { nextRound } from './rounds.ts';
-import { prepareTimeoutUs, type SourceState, unreachablePeer } from './state.ts';
+import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
 import type { SourceInput } from './types.ts';
 import { mayCompareBefore, startStrictVerification } from './verification.ts';
 
 /** How long to wait for a quorum. After that the migration fails and the VM keeps running. */
 const PROPOSE_TIMEOUT_MS = 5_000;
-const BUSY_US = 100_000;
+const BUSY_RETRY_US = 100_000;
 const LOADED_TIMEOUT_US = 60_000_000;
 
 export function propose(state: SourceState): void {
   const { to } = state.options;
-  if (!state.linkIsUp) return state.finish({ type: 'stayed', error: unreachablePeer(to) });
+  if (!state.linkIsUp) return state.finish({ type: 'stayed', error: peerUnreachableError(to) });
   state.enter('proposing', 'recording the migration in the cluster log');
   state.proposeUntilUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
@@ -48,13 +48,13 @@ export function proposePrepare(state: SourceState): void {
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: PROPOSE_TIMEOUT_MS });
 }
 
-export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (state.phase !== 'proposing') return;
   if (state.isReattaching) {
     // If the peer has not connected since this agent restarted, wait for it as after a broken link.
-    const isAlone = !state.linkIsUp && state.cut === null;
-    if (isAlone) interrupted(state, unreachablePeer(state.options.to));
-    return resumeApplied(state, outcome);
+    const isAlone = !state.linkIsUp && state.linkOutage === null;
+    if (isAlone) onLinkInterrupted(state, peerUnreachableError(state.options.to));
+    return onResumeApplied(state, outcome);
   }
   // Even after a timeout, the `prepare` command may still reach the replicated log. The `abort`
   // command that is proposed here then undoes it.
@@ -63,19 +63,19 @@ export function prepareApplied(state: SourceState, outcome: Outcome<OwnershipAns
   state.isProposed = false;
   // The abort of the VM's previous migration may still be on its way into the log.
   const isBusy = outcome.value.code === 'migrationPrepared';
-  if (isBusy && state.nowUs < state.proposeUntilUs) return state.setTimer('propose', BUSY_US);
-  abort(state, refusedPrepare(state, outcome.value), false);
+  if (isBusy && state.nowUs < state.proposeUntilUs) return state.setTimer('propose', BUSY_RETRY_US);
+  abort(state, prepareRefusedError(state, outcome.value), false);
 }
 
 function prepare(state: SourceState): void {
-  const { terms, to } = state.options;
-  if (!state.linkIsUp) return abort(state, unreachablePeer(to), false);
+  const { terms: parameters, to } = state.options;
+  if (!state.linkIsUp) return abort(state, peerUnreachableError(to), false);
   state.enter('preparing', 'waiting for the destination to prepare');
-  state.send({ type: 'prepareRequest', terms });
-  state.setTimer('prepare', prepareTimeoutUs(terms));
+  state.send({ type: 'prepareRequest', terms: parameters });
+  state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
 
-export function prepared(
+export function onPrepareReply(
   state: SourceState,
   {
     outcome,
@@ -86,7 +86,7 @@ export function prepared(
   }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
-  if (!isExpected || state.isOpen || state.busy !== null) return;
+  if (!isExpected || state.isOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return abort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enter('opening', 'the destination is ready');
@@ -97,16 +97,19 @@ export function prepared(
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
   state.sendsDigestRuns = takesDigestRuns === true;
   state.sendsDiskRuns = takesDiskRuns === true;
-  if (state.digestKey === null) state.note('unkeyed', olderPeer(state.options.to));
-  noteOutgoing(state);
-  state.busy = 'openOutgoing';
+  if (state.digestKey === null) state.logDecision('unkeyed', olderPeerMessage(state.options.to));
+  recordOutgoingMigration(state);
+  state.pendingOperation = 'openOutgoing';
   const { digestKey, startOverReason } = state;
-  const again = startOverReason === null ? {} : { startOverReason };
-  state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey, ...again });
+  const startOverFields = startOverReason === null ? {} : { startOverReason };
+  state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey, ...startOverFields });
 }
 
-export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | null>): void {
-  state.busy = null;
+export function onOutgoingOpened(
+  state: SourceState,
+  outcome: Outcome<OutgoingMigration | null>,
+): void {
+  state.pendingOperation = null;
   if (outcome.ok) state.isOpen = true;
   const isBefore = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyAsked = state.options.asked?.verify !== undefined;
@@ -115,21 +118,21 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
   // passes to its QEMU, so it has no digests to compare with ours.
   const hasNoDigests = isBefore && state.digestKey === null;
   state.isBeyondComparison = hasNoDigests && state.verify === 'after' && !isVerifyAsked;
-  state.uncompared = (outcome.ok && outcome.value?.uncompared) || null;
+  state.uncomparedMemory = (outcome.ok && outcome.value?.uncompared) || null;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
   state.isWritten = false;
-  if (state.wantAbort !== null) return abortNow(state);
+  if (state.pendingAbort !== null) return abortNow(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
-  // link is down, `reattached` does that after reconnecting.
-  if (state.isTransferLost) return state.linkIsUp ? beginAgain(state) : undefined;
+  // link is down, `onLinkRestored` does that after reconnecting.
+  if (state.isTransferLost) return state.linkIsUp ? reopenTransfer(state) : undefined;
   if (!outcome.ok) return abort(state, outcome.error, true);
   const streamReason = outcome.value?.memory?.reason ?? null;
   if (state.hold !== null && streamReason !== null) {
-    return abort(state, unholdable(state.options.terms.guestName, streamReason), true);
+    return abort(state, cannotHoldError(state.options.terms.guestName, streamReason), true);
   }
   forgetPrediction(state);
-  if (state.isReattaching && state.isPeerHolding) return askReceived(state);
+  if (state.isReattaching && state.isPeerHolding) return requestReceivedHashes(state);
   state.isReattaching = false;
   state.enter('precopy', 'sending all memory');
   nextRound(state);
@@ -139,43 +142,45 @@ export function opened(state: SourceState, outcome: Outcome<OutgoingMigration | 
  * Records the migration for a restarted agent. The write is not awaited: without the record the
  * migration merely ends with this agent.
  */
-function noteOutgoing(state: SourceState): void {
-  const { terms, to, reference, asked } = state.options;
-  if (!outlivesAgents(terms) || state.hasOutgoingRecord) return;
+function recordOutgoingMigration(state: SourceState): void {
+  const { terms: parameters, to, reference, asked } = state.options;
+  if (!survivesAgentRestart(parameters) || state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = true;
   state.emit({
     type: 'persist',
     token: 'outgoing',
-    key: recordKey('outgoing', terms.migrationId),
+    key: recordKey('outgoing', parameters.migrationId),
     record: {
       kind: 'outgoing',
-      value: { reference, to, terms, ...(terms.isHeld && asked && { asked }) },
+      value: { reference, to, terms: parameters, ...(parameters.isHeld && asked && { asked }) },
     },
   });
 }
 
-export function roundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {
+export function onRoundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {
   if (state.phase !== 'precopy') return;
   const { outcome, dirtyBytesPerSec, maxBytesPerSec, referencedBytes = 0 } = input;
-  state.busy = null;
+  state.pendingOperation = null;
   if (!outcome.ok) {
-    return isOfLink(state, outcome.error) ? undefined : abort(state, outcome.error, true);
+    return tryRecoverFromTransferError(state, outcome.error)
+      ? undefined
+      : abort(state, outcome.error, true);
   }
-  const { terms } = state.options;
+  const { terms: parameters } = state.options;
   const { sentPages, remainingBytes, elapsedUs, stopped, scanUs = 0 } = outcome.value;
   state.round += 1;
-  const wasCut = state.isRoundCut;
-  state.isRoundCut = state.cut !== null;
+  const wasCut = state.isRoundInterrupted;
+  state.isRoundInterrupted = state.linkOutage !== null;
   const heldDowntimeMs = state.predictedDowntimeMs;
-  const held = heldDowntimeMs === null ? {} : { heldDowntimeMs };
-  state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes, ...held });
+  const holdFields = heldDowntimeMs === null ? {} : { heldDowntimeMs };
+  state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes, ...holdFields });
   if (wasCut && !stopped) {
     state.remainingBytes = remainingBytes;
     state.reason = 'the link was down during this round, so its rate is ignored';
     return nextRound(state);
   }
   // Later rounds do not refer to storage, so those pages would make the link look too fast.
-  const sentBytes = Math.max(0, sentPages * terms.pageBytes - referencedBytes);
+  const sentBytes = Math.max(0, sentPages * parameters.pageBytes - referencedBytes);
   state.remainingBytes = remainingBytes;
   if (state.isPeerStarting) return awaitStart(state, { sentBytes, elapsedUs });
   const { hold } = state;
@@ -189,30 +194,30 @@ export function roundDone(state: SourceState, input: SourceInput & { type: 'roun
     maxBytesPerSec,
     stopped,
   };
-  if (hold?.isHeld) return heldRoundDone(state, hold, measured);
-  follow(state, state.ladder.afterRound(measured));
+  if (hold?.isHeld) return onHeldRoundDone(state, hold, measured);
+  applyLadderDecision(state, state.ladder.afterRound(measured));
 }
 
-function follow(state: SourceState, decision: LadderDecision): void {
+function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
   const { hold } = state;
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
   state.reason = decision.reason;
-  state.note(decision.action, decision.reason);
+  state.logDecision(decision.action, decision.reason);
   if (decision.action === 'round') return nextRound(state);
   if (decision.action === 'abort') {
     return holdAgain(state, decision.error) ? nextRound(state) : abort(state, decision.error, true);
   }
   if (decision.action === 'help') {
     if (hold !== null && decision.help.type === 'throttle') hold.throttleSteps += 1;
-    state.busy = 'help';
+    state.pendingOperation = 'help';
     return state.emit({ type: 'help', help: decision.help });
   }
   if (decision.action === 'postcopy') return beginPostcopy(state, decision.reason);
   state.enter('stopAndCopy', decision.reason);
   state.stoppedAtUs = state.nowUs;
-  limitWait(state);
-  state.busy = 'stopAndCopy';
+  setGraceTimer(state);
+  state.pendingOperation = 'stopAndCopy';
   state.emit({ type: 'stopAndCopy' });
 }
 
@@ -220,50 +225,50 @@ function follow(state: SourceState, decision: LadderDecision): void {
  * Takes the outcome of a measure to make pre-copy converge, such as throttling. If it succeeded,
  * another round measures its effect. If it failed, the next measure is tried.
  */
-export function helped(state: SourceState, outcome: Outcome<void>): void {
-  if (state.phase !== 'precopy' || state.busy !== 'help') return;
-  state.busy = null;
+export function onMeasureDone(state: SourceState, outcome: Outcome<void>): void {
+  if (state.phase !== 'precopy' || state.pendingOperation !== 'help') return;
+  state.pendingOperation = null;
   // The link broke meanwhile, which ended the cutover.
   if (state.hold?.isHeld) return nextRound(state);
   // Throttling is the last measure, so a failure after it has begun is that of a throttle step.
   if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleSteps -= 1;
-  const { text, next } = state.ladder.helped(outcome);
-  state.note(outcome.ok ? 'helped' : 'notHelped', text);
-  if (next !== null) return follow(state, next);
+  const { text, next } = state.ladder.onMeasureDone(outcome);
+  state.logDecision(outcome.ok ? 'helped' : 'notHelped', text);
+  if (next !== null) return applyLadderDecision(state, next);
   nextRound(state);
 }
 
-export function copied(state: SourceState, outcome: Outcome<RoundReport>): void {
+export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport>): void {
   if (state.phase !== 'stopAndCopy') return;
-  state.busy = null;
+  state.pendingOperation = null;
   if (!outcome.ok) return abort(state, outcome.error, true);
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enter('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');
   state.send({ type: 'copied' });
   state.setTimer('loaded', LOADED_TIMEOUT_US);
-  if (state.isWritten) written(state);
+  if (state.isWritten) onStateWritten(state);
 }
 
 /**
  * Freezes the VM while the destination is still loading, which saves a round trip of downtime. If
  * the load fails, the abort in the log lets the VM resume on the source.
  */
-export function written(state: SourceState): void {
+export function onStateWritten(state: SourceState): void {
   state.isWritten = true;
   if (state.phase !== 'awaitLoaded' || state.verify === 'strict') return;
   state.cancelTimer('loaded');
-  fence(state);
+  freezeForSwitchover(state);
 }
 
 /**
  * Handles the destination's report that it is ready to run the VM, by freezing the VM's process on
  * the source. With `verify: 'strict'`, the memory of the two hosts is compared first.
  */
-export function loaded(state: SourceState): void {
+export function onPeerLoaded(state: SourceState): void {
   state.isLoaded = true;
   if (state.phase !== 'awaitLoaded') return;
   state.cancelTimer('loaded');
   if (state.verify === 'strict') return startStrictVerification(state);
-  fence(state);
+  freezeForSwitchover(state);
 }

@@ -24,7 +24,7 @@ import {
   RECEIVED_REQUESTS_MAX,
 } from '../types.ts';
 import { abort, fail } from './abort.ts';
-import { prepareCommand, refusedPrepare } from './log.ts';
+import { prepareCommand, prepareRefusedError } from './log.ts';
 import { nextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState } from './state.ts';
 
@@ -41,17 +41,17 @@ export function resume(state: SourceState): void {
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
 
-export function resumeApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onResumeApplied(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   if (!outcome.ok) return abort(state, outcome.error, false);
   if (!outcome.value.ok) {
     state.isProposed = false;
-    return abort(state, refusedPrepare(state, outcome.value), false);
+    return abort(state, prepareRefusedError(state, outcome.value), false);
   }
   state.restarts += 1;
   // Resume the VM, which the previous agent process may have left paused. That is safe, because the
   // replicated log has just confirmed that this host owns it.
   state.enter('reattaching', 'the agent restarted, continuing the migration');
-  state.busy = 'unfence';
+  state.pendingOperation = 'unfence';
   state.emit({ type: 'unfence' });
 }
 
@@ -64,39 +64,39 @@ export function reattachAfterRestart(state: SourceState): void {
   state.restarts += 1;
   state.cancelTimer('prepare');
   state.enter('reattaching', `${state.options.to} restarted, asking it to continue`);
-  beginAgain(state);
+  reopenTransfer(state);
 }
 
-/** Copies everything again, to a new destination process, after a transfer failed with `StartOver`. */
+/** Copies everything again, to a new destination process, after a transfer failed with `StartOverError`. */
 export function startOver(state: SourceState, reason: string): void {
   state.isReattaching = true;
   state.startOverReason = reason;
   state.startOvers += 1;
-  state.note('starting over', reason);
+  state.logDecision('starting over', reason);
   state.enter('reattaching', `starting the copy over, because ${reason}`);
-  beginAgain(state);
+  reopenTransfer(state);
 }
 
 /**
  * Closes the old page transfer, if any, and then asks the destination to continue the migration.
  * Waits if a hypervisor operation is still pending.
  */
-export function beginAgain(state: SourceState): void {
+export function reopenTransfer(state: SourceState): void {
   // A transfer that is still being opened would go to the destination's old process. Mark it as
   // lost; `opened` then calls this function again.
-  state.isTransferLost = state.busy === 'openOutgoing';
-  if (state.isTransferLost || isGoingOn(state)) return;
+  state.isTransferLost = state.pendingOperation === 'openOutgoing';
+  if (state.isTransferLost || isResumingGuest(state)) return;
   if (!state.isOpen) return askToReattach(state);
-  state.busy = 'abortGuest';
+  state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }
 
-function isGoingOn({ busy }: SourceState): boolean {
-  return busy === 'abortGuest' || busy === 'unfence';
+function isResumingGuest({ pendingOperation }: SourceState): boolean {
+  return pendingOperation === 'abortGuest' || pendingOperation === 'unfence';
 }
 
 /** Called once the VM runs again and the old outgoing transfer is closed. */
-export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
+export function onGuestResumed(state: SourceState, outcome: Outcome<void>): void {
   state.isOpen = false;
   if (!outcome.ok) return fail(state, outcome.error);
   askToReattach(state);
@@ -104,14 +104,16 @@ export function guestGoesOn(state: SourceState, outcome: Outcome<void>): void {
 
 function askToReattach(state: SourceState): void {
   if (!state.linkIsUp) return;
-  state.receivedAskedPages = 0;
+  state.receivedRequestedPages = 0;
   state.receivedPages = 0;
   state.receivedComparedPages = 0;
   state.receivedEqualPages = 0;
   state.receivedBlocks = [];
-  const { terms } = state.options;
-  state.send(isReattachable(terms) ? { type: 'regain' } : { type: 'prepareRequest', terms });
-  state.setTimer('prepare', prepareTimeoutUs(terms));
+  const { terms: parameters } = state.options;
+  state.send(
+    isReattachable(parameters) ? { type: 'regain' } : { type: 'prepareRequest', terms: parameters },
+  );
+  state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
 
 /**
@@ -119,31 +121,32 @@ function askToReattach(state: SourceState): void {
  * `RECEIVED_REQUESTS_MAX` requests pending. Called again for every answer, which restarts the
  * timeout.
  */
-export function askReceived(state: SourceState): void {
+export function requestReceivedHashes(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
   const pageCount = memoryPagesOf(state.options.terms);
   while (
-    state.receivedAskedPages < pageCount &&
-    state.receivedAskedPages - state.receivedPages < RECEIVED_REQUESTS_MAX * RECEIVED_BLOCK_PAGES
+    state.receivedRequestedPages < pageCount &&
+    state.receivedRequestedPages - state.receivedPages <
+      RECEIVED_REQUESTS_MAX * RECEIVED_BLOCK_PAGES
   ) {
-    const firstPage = state.receivedAskedPages;
+    const firstPage = state.receivedRequestedPages;
     const pages = Math.min(RECEIVED_BLOCK_PAGES, pageCount - firstPage);
-    state.receivedAskedPages += pages;
+    state.receivedRequestedPages += pages;
     state.emit({ type: 'askReceived', firstPage, pageCount: pages });
   }
 }
 
 /** Repeats the requests that were unanswered when the link broke. */
-export function askReceivedAgain(state: SourceState): void {
-  if (isGoingOn(state)) return;
-  if (!state.isOpen) return beginAgain(state);
+export function repeatHashRequests(state: SourceState): void {
+  if (isResumingGuest(state)) return;
+  if (!state.isOpen) return reopenTransfer(state);
   // After a broken link the destination aborts unless the source says that it continues.
   state.send({ type: 'reattach' });
-  state.receivedAskedPages = state.receivedPages;
-  askReceived(state);
+  state.receivedRequestedPages = state.receivedPages;
+  requestReceivedHashes(state);
 }
 
-export function receivedPages(
+export function onReceivedPageHashes(
   state: SourceState,
   { firstPage, hashes }: MigrationMessage & { type: 'heldPages' },
 ): void {
@@ -151,39 +154,39 @@ export function receivedPages(
   // twice.
   if (state.phase !== 'reattaching' || firstPage !== state.receivedPages) return;
   const pages = Math.min(RECEIVED_BLOCK_PAGES, memoryPagesOf(state.options.terms) - firstPage);
-  if (firstPage >= state.receivedAskedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
+  if (firstPage >= state.receivedRequestedPages || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent page hashes that were not requested`;
     return fail(state, protocolViolation(what));
   }
   state.receivedPages += pages;
   state.receivedBlocks.push({ firstPage, hashes });
-  compareReceived(state);
-  askReceived(state);
+  compareReceivedHashes(state);
+  requestReceivedHashes(state);
 }
 
-function compareReceived(state: SourceState): void {
-  if (state.busy !== null) return;
+function compareReceivedHashes(state: SourceState): void {
+  if (state.pendingOperation !== null) return;
   const block = state.receivedBlocks.shift();
   if (block === undefined) return;
-  state.busy = 'compareReceived';
+  state.pendingOperation = 'compareReceived';
   state.emit({ type: 'compareReceived', ...block });
 }
 
-export function receivedCompared(state: SourceState, outcome: Outcome<number>): void {
+export function onReceivedHashesCompared(state: SourceState, outcome: Outcome<number>): void {
   // Ignore the result of comparing page hashes if the transfer has meanwhile been closed or
   // aborted.
-  if (state.busy !== 'compareReceived') return;
-  state.busy = null;
+  if (state.pendingOperation !== 'compareReceived') return;
+  state.pendingOperation = null;
   if (!outcome.ok) return abort(state, outcome.error, true);
   const pageCount = memoryPagesOf(state.options.terms);
-  const left = pageCount - state.receivedComparedPages;
-  state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, left);
+  const remainingPages = pageCount - state.receivedComparedPages;
+  state.receivedComparedPages += Math.min(RECEIVED_BLOCK_PAGES, remainingPages);
   state.receivedEqualPages += outcome.value;
-  if (state.receivedComparedPages < pageCount) return compareReceived(state);
+  if (state.receivedComparedPages < pageCount) return compareReceivedHashes(state);
   state.isReattaching = false;
   state.cancelTimer('prepare');
   const reason = `${state.receivedEqualPages} of ${pageCount} pages are at ${state.options.to} already`;
-  state.note('regained', reason);
+  state.logDecision('regained', reason);
   state.enter('precopy', reason);
   nextRound(state);
 }

@@ -6,23 +6,23 @@ const SLOW_HANDOVER_MS = 5_000;
 
 /** Rounds pause while the link is down, because their pages could not be sent. */
 export function nextRound(state: SourceState): void {
-  if (state.cut !== null) return;
+  if (state.linkOutage !== null) return;
   // Even the first round must wait, because QEMU may end it with the switchover.
   state.storageReadyAtUs ??= state.nowUs + state.handover.slowForUs;
   const waitUs = state.storageReadyAtUs - state.nowUs;
   if (waitUs > 0 && state.options.terms.maxDowntimeMs <= SLOW_HANDOVER_MS) {
-    state.busy = 'awaitStorage';
+    state.pendingOperation = 'awaitStorage';
     state.reason = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;
     return state.setTimer('storage', waitUs);
   }
-  state.busy = 'round';
+  state.pendingOperation = 'round';
   if (state.handover.flushes) state.emit({ type: 'storage', step: 'writeBack' });
   state.emit({ type: 'round' });
 }
 
-export function storageReady(state: SourceState): void {
-  if (state.busy !== 'awaitStorage') return;
-  state.busy = null;
+export function onStorageReady(state: SourceState): void {
+  if (state.pendingOperation !== 'awaitStorage') return;
+  state.pendingOperation = null;
   state.reason = 'sending all memory';
   nextRound(state);
 }

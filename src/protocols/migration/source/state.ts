@@ -10,12 +10,12 @@ import type { Interval } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { ConvergenceLadder } from '../ladder.ts';
-import { pageCountOf, type Stretch, stretchesOf } from '../page-space.ts';
+import { type PageRegion, pageCountOf, pageRegionsOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
 import { HoldState } from './hold-state.ts';
 import {
+  IRREVERSIBLE_PHASES,
   NO_HANDOVER,
-  PAST_NO_RETURN,
   type SourceEffect,
   type SourceOperation,
   type SourceOptions,
@@ -47,13 +47,13 @@ export function prepareTimeoutUs({ guestKind }: SourceOptions['terms']): number 
 export class SourceState {
   readonly options: SourceOptions;
   readonly pageCount: number;
-  readonly stretches: readonly Stretch[];
+  readonly regions: readonly PageRegion[];
   phase: SourcePhase = 'idle';
   reason = 'not started';
   nowUs = 0;
   linkIsUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
-  busy: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
+  pendingOperation: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
   handover: HandoverSteps = NO_HANDOVER;
   storageReadyAtUs: number | null = null;
   /**
@@ -99,7 +99,7 @@ export class SourceState {
   /**
    * Describes the part of the VM's memory that cannot be compared between the two hosts, if any.
    */
-  uncompared: string | null = null;
+  uncomparedMemory: string | null = null;
   /** Why the memory verification after the commit ended early; null if it did not. */
   cutShortBy: string | null = null;
   /**
@@ -111,15 +111,15 @@ export class SourceState {
    * The link broke after the VM was frozen, so the destination may have given up comparing its
    * memory with the source's.
    */
-  wasCutAfterFence = false;
+  wasDisconnectedAfterFreeze = false;
 
   // Recovery from a broken link
   /** The link outage that the migration is waiting out; null if there is none. */
-  cut: { readonly sinceUs: number; readonly error: DwcpError } | null = null;
+  linkOutage: { readonly sinceUs: number; readonly error: DwcpError } | null = null;
   cuts = 0;
   /** The link was down during the current round, so the round's rate is meaningless. */
-  isRoundCut = false;
-  isFenceDurable = false;
+  isRoundInterrupted = false;
+  isFreezeRecordDurable = false;
 
   // Recovery from an agent restart
   /**
@@ -143,7 +143,7 @@ export class SourceState {
    * Progress in finding out which pages the destination already has: the numbers of pages whose
    * hashes were requested, received, compared and found equal.
    */
-  receivedAskedPages = 0;
+  receivedRequestedPages = 0;
   receivedPages = 0;
   receivedComparedPages = 0;
   receivedEqualPages = 0;
@@ -151,7 +151,7 @@ export class SourceState {
 
   // The reason for a requested abort, which is possible only until the destination is told that the
   // VM is frozen. Null if no abort was requested.
-  wantAbort: DwcpError | null = null;
+  pendingAbort: DwcpError | null = null;
 
   // The replicated log
   /**
@@ -165,7 +165,7 @@ export class SourceState {
    * This host has proposed to the replicated log to abort the migration. The result will say who
    * owns the VM.
    */
-  isAsking = false;
+  isQueryingLog = false;
   /**
    * Why this host proposed to abort. It is reported if the abort reaches the log before the commit.
    */
@@ -177,7 +177,7 @@ export class SourceState {
   /** The destination reported after the commit that the VM does not run there. */
   hasPeerFailed = false;
   /** The destination's attempt to resume the VM failed, so the VM has written nothing there. */
-  hasNeverRunThere = false;
+  hasNeverRunAtDestination = false;
   /**
    * Progress in recording on disk that the VM has run at the destination. From then on, the frozen
    * VM process on this host is stale and must not be resumed.
@@ -187,7 +187,7 @@ export class SourceState {
    * When the destination must have confirmed that the VM runs. After that, the phase becomes
    * `unconfirmed`.
    */
-  confirmByUs = 0;
+  confirmDeadlineUs = 0;
   /** The VM ended, or another host got it by other means than this migration. */
   isLost = false;
   /**
@@ -208,11 +208,11 @@ export class SourceState {
   // Post-copy
   isPostcopy: boolean;
   /** Every page is at the destination. */
-  isWhole = false;
+  areAllPagesDelivered = false;
   /** The destination reported that it has every page. */
-  isWholeThere = false;
+  hasPeerReportedAllPages = false;
   /** The error that broke the post-copy stream. */
-  shortBecause: DwcpError | null = null;
+  postcopyError: DwcpError | null = null;
 
   // Verification
   sendsDigestRuns = false;
@@ -222,11 +222,11 @@ export class SourceState {
   readonly unsentPieces: DigestRun[][] = [];
   nextBlockPage = 0;
   /** Where each block ends that the destination has not answered. */
-  unansweredEnds: number[] = [];
+  unansweredBlockEnds: number[] = [];
   comparedPages = 0;
   differentPages = 0;
   /** The number of differing pages in each range: the memory, then each disk. */
-  readonly differentIn: number[];
+  readonly differentPagesByRegion: number[];
 
   #effects: SourceEffect[] = [];
 
@@ -238,18 +238,18 @@ export class SourceState {
     this.isPostcopy = options.isPostcopy ?? false;
     this.peerResumed = options.isOutdated ?? false;
     this.outdatedRecord = this.peerResumed ? 'written' : 'none';
-    const { terms, asked } = options;
-    this.verify = terms.verify;
-    this.hold = terms.isHeld ? new HoldState() : null;
+    const { terms: parameters, asked } = options;
+    this.verify = parameters.verify;
+    this.hold = parameters.isHeld ? new HoldState() : null;
     this.ladder = new ConvergenceLadder({
-      maxDowntimeMs: terms.maxDowntimeMs,
-      maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? terms.maxDowntimeMs,
+      maxDowntimeMs: parameters.maxDowntimeMs,
+      maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? parameters.maxDowntimeMs,
       throttlePercentMax: asked?.throttlePercentMax ?? 0,
-      mayPostcopy: asked !== undefined && terms.allowPostcopy,
+      mayPostcopy: asked !== undefined && parameters.allowPostcopy,
     });
-    this.stretches = stretchesOf(terms);
-    this.pageCount = pageCountOf(terms);
-    this.differentIn = this.stretches.map(() => 0);
+    this.regions = pageRegionsOf(parameters);
+    this.pageCount = pageCountOf(parameters);
+    this.differentPagesByRegion = this.regions.map(() => 0);
   }
 
   /**
@@ -257,12 +257,13 @@ export class SourceState {
    * the VM on the source.
    */
   get isPastNoReturn(): boolean {
-    return PAST_NO_RETURN.has(this.phase);
+    return IRREVERSIBLE_PHASES.has(this.phase);
   }
 
   /** The downtime that a cutover would have now; null unless a held copy is current. */
   get predictedDowntimeMs(): number | null {
-    const isCurrent = this.phase === 'precopy' && this.cut === null && this.hold?.isHeld === true;
+    const isCurrent =
+      this.phase === 'precopy' && this.linkOutage === null && this.hold?.isHeld === true;
     return isCurrent ? (this.hold?.downtimeMs ?? null) : null;
   }
 
@@ -297,7 +298,7 @@ export class SourceState {
     this.emit({ type: 'cancelTimer', id });
   }
 
-  note(what: string, reason: string): void {
+  logDecision(what: string, reason: string): void {
     this.emit({ type: 'decided', what, reason });
   }
 
@@ -312,13 +313,13 @@ export class SourceState {
   }
 }
 
-export function unreachablePeer(peer: string): DwcpError {
+export function peerUnreachableError(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${peer} is not connected`, {
     hint: `Check that the agent on ${peer} runs and that its address in the configuration is right.`,
   });
 }
 
-export function timedOut(message: string): DwcpError {
+export function timeoutError(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', message, {
     hint: 'Check the log of the agent on the destination, then start the migration again.',
   });

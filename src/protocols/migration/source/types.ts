@@ -9,8 +9,8 @@ import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import type { LadderHelp } from '../ladder.ts';
-import type { CommonEffect, CommonInput, FenceRecord, MigrationTerms } from '../types.ts';
+import type { ConvergenceMeasure } from '../ladder.ts';
+import type { CommonEffect, CommonInput, FreezeRecord, MigrationParameters } from '../types.ts';
 
 export type SourcePhase =
   | 'idle'
@@ -63,7 +63,7 @@ export type SourcePhase =
   | 'aborting'
   | 'finished';
 
-export const PAST_NO_RETURN: ReadonlySet<SourcePhase> = new Set([
+export const IRREVERSIBLE_PHASES: ReadonlySet<SourcePhase> = new Set([
   'fenced',
   'outcomeUnknown',
   'committed',
@@ -194,7 +194,7 @@ export type SourceEffect =
    * Takes a measure to make pre-copy converge, such as throttling. Answered with the input
    * `helped`.
    */
-  | { readonly type: 'help'; readonly help: LadderHelp }
+  | { readonly type: 'help'; readonly help: ConvergenceMeasure }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'fence' }
   /**
@@ -246,10 +246,10 @@ export interface Verification {
 /**
  * Describes a migration to its source. Built from an operator's request or from a stored record.
  */
-export interface SourceMove {
-  readonly terms: MigrationTerms;
+export interface SourceMigrationSpec {
+  readonly terms: MigrationParameters;
   readonly to: string;
-  readonly reference: FenceRecord['reference'];
+  readonly reference: FreezeRecord['reference'];
   /**
    * The operator's options. Absent for a migration restored from a record, unless it is held. Such
    * a migration uses no throttling, extra downtime or post-copy.
@@ -274,7 +274,7 @@ export interface SourceMove {
   readonly isResumed?: boolean;
 }
 
-export interface SourceOptions extends SourceMove {
+export interface SourceOptions extends SourceMigrationSpec {
   readonly self: string;
   readonly linkIsUp: boolean;
   /**

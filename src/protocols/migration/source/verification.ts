@@ -6,16 +6,16 @@
 
 import type { Digests } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { checkRead, pagesIn } from '../digest-runs.ts';
+import { checkRead, totalPageCount } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
-import { stretchAt } from '../page-space.ts';
+import { regionIndexAt } from '../page-space.ts';
 import type { MigrationMessage } from '../types.ts';
 import { abort, abortNow } from './abort.ts';
-import { pieceAt, sendBlocks } from './digest-blocks.ts';
-import { fence } from './fence.ts';
+import { piecePageCountAt, sendBlocks } from './digest-blocks.ts';
+import { freezeForSwitchover } from './freeze.ts';
 import { destroySource, destroySourceWhenIdle } from './settlement.ts';
-import { type SourceState, unreachablePeer } from './state.ts';
-import type { SourceMove } from './types.ts';
+import { peerUnreachableError, type SourceState } from './state.ts';
+import type { SourceMigrationSpec } from './types.ts';
 
 type VerifyResult = MigrationMessage & { type: 'verifyResult' };
 
@@ -40,37 +40,39 @@ const COMPARED_BYTES_PER_MS = 500_000;
  * The share of the downtime limit that verification may use. The rest is for the last pages, the
  * device state and the commit.
  */
-const COMPARISON_SHARE = 0.5;
+const COMPARISON_DOWNTIME_FRACTION = 0.5;
 
 /**
  * Whether the default verification fits into the downtime. Used for VMs whose memory cannot be
  * verified after the switchover.
  */
-export function mayCompareBefore({ terms, asked }: SourceMove): boolean {
-  const lastsMs = terms.memoryBytes / COMPARED_BYTES_PER_MS;
-  const fits = lastsMs <= terms.maxDowntimeMs * COMPARISON_SHARE;
-  return terms.verify === 'after' && asked?.verify === undefined && fits;
+export function mayCompareBefore({ terms: parameters, asked }: SourceMigrationSpec): boolean {
+  const durationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
+  const fits = durationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
+  return parameters.verify === 'after' && asked?.verify === undefined && fits;
 }
 
 export function startStrictVerification(state: SourceState): void {
   state.enter('strictVerify', 'verifying memory before the VM resumes');
   awaitResult(state);
-  nextDigests(state);
+  sendNextDigests(state);
 }
 
 export function startVerification(state: SourceState): void {
   // Skip comparing the two hosts' pages if the destination is unreachable or has restarted. It
   // would never answer, and the VM's paused process would be kept here until the timeout.
   if (!state.linkIsUp || state.hasPeerForgotten) {
-    return verificationFailed(state, unreachablePeer(state.options.to));
+    return onVerificationFailed(state, peerUnreachableError(state.options.to));
   }
   state.enter('verifying', 'the VM runs at the destination, verifying the transferred data');
   awaitResult(state);
-  nextDigests(state);
+  sendNextDigests(state);
 }
 
 function awaitResult(state: SourceState): void {
-  const timeoutUs = state.wasCutAfterFence ? VERIFY_AFTER_CUT_TIMEOUT_US : VERIFY_TIMEOUT_US;
+  const timeoutUs = state.wasDisconnectedAfterFreeze
+    ? VERIFY_AFTER_CUT_TIMEOUT_US
+    : VERIFY_TIMEOUT_US;
   state.setTimer('verify', timeoutUs);
 }
 
@@ -79,38 +81,47 @@ export function isComparing(state: SourceState): boolean {
 }
 
 /** Sends what the destination has room for, and meanwhile digests the next piece. */
-export function nextDigests(state: SourceState): void {
+export function sendNextDigests(state: SourceState): void {
   // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
   if (state.phase === 'verifying' && state.outdatedRecord !== 'written') return;
   sendBlocks(state);
-  const hasRoom = state.unsentPieces.length < UNSENT_PIECES_MAX;
-  if (state.busy !== null || !hasRoom || state.nextDigestPage >= endOf(state)) return;
-  state.busy = 'digests';
+  const hasCapacity = state.unsentPieces.length < UNSENT_PIECES_MAX;
+  if (
+    state.pendingOperation !== null ||
+    !hasCapacity ||
+    state.nextDigestPage >= verificationEndPage(state)
+  )
+    return;
+  state.pendingOperation = 'digests';
   const firstPage = state.nextDigestPage;
-  state.emit({ type: 'digests', firstPage, pageCount: pieceAt(state, firstPage) });
+  state.emit({ type: 'digests', firstPage, pageCount: piecePageCountAt(state, firstPage) });
 }
 
 /**
  * The page number at which verification ends. Before the switchover only RAM is verified; disks
  * follow afterwards.
  */
-function endOf({ phase, stretches, pageCount }: SourceState): number {
-  return phase === 'strictVerify' ? (stretches[0]?.endPage ?? 0) : pageCount;
+function verificationEndPage({ phase, regions, pageCount }: SourceState): number {
+  return phase === 'strictVerify' ? (regions[0]?.endPage ?? 0) : pageCount;
 }
 
-export function digested(state: SourceState, firstPage: number, read: Outcome<Digests>): void {
-  state.busy = null;
-  if (state.wantAbort !== null) return abortNow(state);
+export function onDigestsComputed(
+  state: SourceState,
+  firstPage: number,
+  read: Outcome<Digests>,
+): void {
+  state.pendingOperation = null;
+  if (state.pendingAbort !== null) return abortNow(state);
   if (!isComparing(state)) return destroySourceWhenIdle(state);
-  const isDisk = stretchAt(state.stretches, firstPage) > 0;
-  const outcome = checkRead(read, pieceAt(state, firstPage), isDisk);
-  if (!outcome.ok) return verificationFailed(state, outcome.error);
-  state.nextDigestPage = firstPage + pagesIn(outcome.value);
+  const isDisk = regionIndexAt(state.regions, firstPage) > 0;
+  const outcome = checkRead(read, piecePageCountAt(state, firstPage), isDisk);
+  if (!outcome.ok) return onVerificationFailed(state, outcome.error);
+  state.nextDigestPage = firstPage + totalPageCount(outcome.value);
   state.unsentPieces.push([...outcome.value]);
-  nextDigests(state);
+  sendNextDigests(state);
 }
 
-export function compared(state: SourceState, message: VerifyResult): void {
+export function onVerifyResult(state: SourceState, message: VerifyResult): void {
   if (!isComparing(state)) return;
   const { comparedPages, differentPages, firstDifferent } = message;
   // The peer's counts must not shrink or exceed the pages sent.
@@ -121,25 +132,27 @@ export function compared(state: SourceState, message: VerifyResult): void {
     differentPages <= comparedPages;
   if (!isSane) {
     const what = `${state.options.to} reported a verification result for pages that were not sent`;
-    return verificationFailed(state, protocolViolation(what));
+    return onVerificationFailed(state, protocolViolation(what));
   }
   // A result covers one block of pages, and no block crosses the end of the RAM or of a disk. So
   // all newly found differences can be attributed to the RAM or to a single disk.
-  const stretch = stretchAt(state.stretches, Math.max(0, comparedPages - 1));
-  const found = differentPages - state.differentPages;
-  if (found > 0 && state.differentIn[stretch] === 0) noteDifference(state, stretch, message);
-  state.differentIn[stretch] = (state.differentIn[stretch] ?? 0) + found;
+  const region = regionIndexAt(state.regions, Math.max(0, comparedPages - 1));
+  const newDifferentPages = differentPages - state.differentPages;
+  if (newDifferentPages > 0 && state.differentPagesByRegion[region] === 0)
+    logFirstDifference(state, region, message);
+  state.differentPagesByRegion[region] =
+    (state.differentPagesByRegion[region] ?? 0) + newDifferentPages;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
-  state.unansweredEnds = state.unansweredEnds.filter((end) => end > comparedPages);
-  if (comparedPages < endOf(state)) {
+  state.unansweredBlockEnds = state.unansweredBlockEnds.filter((end) => end > comparedPages);
+  if (comparedPages < verificationEndPage(state)) {
     // Restart the timeout after each partial result, because verifying a large disk takes a long
     // time.
     awaitResult(state);
-    return nextDigests(state);
+    return sendNextDigests(state);
   }
   if (state.phase === 'verifying') return destroySource(state);
-  if (differentPages === 0) return fence(state);
+  if (differentPages === 0) return freezeForSwitchover(state);
   abort(
     state,
     new DwcpError(
@@ -157,9 +170,9 @@ export function compared(state: SourceState, message: VerifyResult): void {
  * Logs the first difference in the memory or a disk at once, because the verification may never
  * finish.
  */
-function noteDifference(state: SourceState, stretch: number, result: VerifyResult): void {
-  const { disk = null, firstPage = 0 } = state.stretches[stretch] ?? {};
-  const { terms, to } = state.options;
+function logFirstDifference(state: SourceState, region: number, result: VerifyResult): void {
+  const { disk = null, firstPage = 0 } = state.regions[region] ?? {};
+  const { terms: parameters, to } = state.options;
   const [from, end] = [state.comparedPages, result.comparedPages];
   const page = result.firstDifferent.find((each) => each >= from && each < end);
   // The destination names only the first few differing pages of the whole VM. If none of them is in
@@ -167,14 +180,17 @@ function noteDifference(state: SourceState, stretch: number, result: VerifyResul
   const where =
     page === undefined
       ? `among pages ${from - firstPage} to ${end - 1 - firstPage}`
-      : `in page ${page - firstPage} (byte ${(page - firstPage) * terms.pageBytes})`;
+      : `in page ${page - firstPage} (byte ${(page - firstPage) * parameters.pageBytes})`;
   const what = disk === null ? 'the memory' : `disk "${disk.name}"`;
-  state.note('different', `${what} of "${terms.guestName}" differs on ${to}, first ${where}`);
+  state.logDecision(
+    'different',
+    `${what} of "${parameters.guestName}" differs on ${to}, first ${where}`,
+  );
 }
 
-export function verificationFailed(state: SourceState, error: DwcpError): void {
+export function onVerificationFailed(state: SourceState, error: DwcpError): void {
   if (state.phase === 'strictVerify') return abort(state, error, true);
   state.cutShortBy = error.message;
-  state.note('unverified', error.message);
+  state.logDecision('unverified', error.message);
   destroySource(state);
 }

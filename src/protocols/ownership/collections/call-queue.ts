@@ -22,7 +22,7 @@ export interface Batch<Call> {
   readonly calls: readonly Call[];
   readonly writes: readonly DocumentWrite[];
   /** The guarded writes that keep their place in the queue, because the log had no leases. */
-  readonly heldBack: readonly Call[];
+  readonly deferredCalls: readonly Call[];
 }
 
 export class CallQueue<Call extends QueuedCall> {
@@ -75,12 +75,12 @@ export class CallQueue<Call extends QueuedCall> {
   #take(): Batch<Call> {
     const calls: Call[] = [];
     const writes: DocumentWrite[] = [];
-    const heldBack = this.#hasLeases()
+    const deferredCalls = this.#hasLeases()
       ? []
       : [...this.#waiting.keys()].filter(({ write }) => write?.ifHeld !== undefined);
     let batchBytes = 0;
     for (const [call, bytes] of this.#waiting) {
-      if (call === heldBack[0]) break;
+      if (call === deferredCalls[0]) break;
       batchBytes += bytes;
       if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
       this.withdraw(call);
@@ -88,6 +88,6 @@ export class CallQueue<Call extends QueuedCall> {
       if (call.write !== null) writes.push(call.write);
     }
     this.#sequence += 1;
-    return { sequence: this.#sequence, calls, writes, heldBack };
+    return { sequence: this.#sequence, calls, writes, deferredCalls };
   }
 }

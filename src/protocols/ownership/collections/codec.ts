@@ -43,9 +43,12 @@ export function readBatch(reader: ByteReader): BatchCommand | null {
   }));
   const hasGuards = !reader.isWhole;
   const writes = hasGuards ? plain.map((write) => readGuard(reader, write)) : plain;
-  if (hasGuards && !isGuarded({ writes })) return reader.damaged(null);
-  const isBounded = writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(fits);
-  return isBounded ? { type: 'batch', host, bootCount, sequence, writes } : reader.damaged(null);
+  if (hasGuards && !isGuarded({ writes })) return reader.markDamaged(null);
+  const isBounded =
+    writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(isWithinLimits);
+  return isBounded
+    ? { type: 'batch', host, bootCount, sequence, writes }
+    : reader.markDamaged(null);
 }
 
 function readGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
@@ -56,7 +59,7 @@ function readGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
   };
 }
 
-function fits({ key, text }: DocumentWrite): boolean {
+function isWithinLimits({ key, text }: DocumentWrite): boolean {
   const { keyBytes, textBytes } = COLLECTION_LIMITS;
   return utf8Length(key) <= keyBytes && utf8Length(text ?? '') <= textBytes;
 }
@@ -74,15 +77,20 @@ export function readLeaseCommand(reader: ByteReader): LeaseCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
   const changes = reader.list(() => readLeaseChange(reader));
   const isBounded = changes.length <= 2 * LEASE_LIMITS.candidacies;
-  return isBounded ? { type: 'leases', host, bootCount, sequence, changes } : reader.damaged(null);
+  return isBounded
+    ? { type: 'leases', host, bootCount, sequence, changes }
+    : reader.markDamaged(null);
 }
 
 function readLeaseChange(reader: ByteReader): LeaseChange {
-  const [type, name] = [LEASE_CHANGES[reader.byte()] ?? reader.damaged('release'), reader.name()];
+  const [type, name] = [
+    LEASE_CHANGES[reader.byte()] ?? reader.markDamaged('release'),
+    reader.name(),
+  ];
   if (type === 'release') return { type, name };
   if (type === 'renew') return { type, name, token: reader.number() };
   const change = { type, name, ttlMs: reader.number(), ifRevision: reader.number() };
-  return change.ttlMs <= LEASE_LIMITS.ttlMs ? change : reader.damaged(change);
+  return change.ttlMs <= LEASE_LIMITS.ttlMs ? change : reader.markDamaged(change);
 }
 
 export function writeReceipt(writer: ByteWriter, receipt: BatchReceipt): void {
@@ -97,7 +105,7 @@ export function readReceipt(reader: ByteReader): BatchReceipt {
     bootCount: reader.number(),
     sequence: reader.number(),
     results: reader.list(() => ({
-      verdict: VERDICTS[reader.byte()] ?? reader.damaged('full'),
+      verdict: VERDICTS[reader.byte()] ?? reader.markDamaged('full'),
       revision: reader.number(),
     })),
   };

@@ -18,8 +18,8 @@ import {
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
 import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
-import type { Charter } from '../charter.ts';
 import { Drafts } from '../drafts.ts';
+import type { EraVoting } from '../era-voting.ts';
 import type { HostTable } from '../hosts.ts';
 import { readLongDraft, readReceipt, writeLongDraft, writeReceipt } from './codec.ts';
 import type { Leases } from './leases.ts';
@@ -28,7 +28,7 @@ export class Collections {
   /** Called for each change, in log order. A snapshot reports only its net changes. */
   onChange: ChangeListener | null = null;
   readonly #hosts: HostTable;
-  readonly #charter: Charter;
+  readonly #eraVoting: EraVoting;
   readonly #drafts: Drafts;
   readonly #leases: Leases;
   readonly #recoveries: () => number;
@@ -41,11 +41,11 @@ export class Collections {
   #sizeBytes = 0;
 
   /** `recoveries` counts the forced recoveries that this state has been through. */
-  constructor(hosts: HostTable, charter: Charter, leases: Leases, recoveries: () => number) {
+  constructor(hosts: HostTable, eraVoting: EraVoting, leases: Leases, recoveries: () => number) {
     this.#leases = leases;
     this.#recoveries = recoveries;
     this.#hosts = hosts;
-    this.#charter = charter;
+    this.#eraVoting = eraVoting;
     this.#drafts = new Drafts(hosts);
   }
 
@@ -56,13 +56,13 @@ export class Collections {
   /** Null unless this batch is the latest of `host` that was applied. */
   resultsOf(host: string, batch: BatchId): readonly WriteResult[] | null {
     const receipt = this.#receipts.get(host);
-    return receipt !== undefined && order(receipt, batch) === 0 ? receipt.results : null;
+    return receipt !== undefined && compareBatchIds(receipt, batch) === 0 ? receipt.results : null;
   }
 
   apply(batch: BatchCommand): void {
     const { host, bootCount, sequence, writes } = batch;
     const last = this.#receipts.get(host);
-    if (last !== undefined && order(batch, last) <= 0) return;
+    if (last !== undefined && compareBatchIds(batch, last) <= 0) return;
     const results = writes.map((write) => ({
       verdict: this.#write(host, write),
       revision: this.#byKey.get(write.key)?.revision ?? 0,
@@ -71,7 +71,7 @@ export class Collections {
   }
 
   /** A host that rejoined with an empty data directory counts its starts from the beginning. */
-  hostStarted(host: string, bootCount: number): void {
+  onHostStarted(host: string, bootCount: number): void {
     if (bootCount <= (this.#receipts.get(host)?.bootCount ?? 0)) this.#receipts.delete(host);
   }
 
@@ -101,19 +101,20 @@ export class Collections {
 
   #write(host: string, { key, text, ifRevision, ifHeld }: DocumentWrite): WriteResult['verdict'] {
     if (ifHeld !== undefined && !this.#leases.isHeld(ifHeld)) return 'leaseLost';
-    const known = this.#byKey.get(key);
-    const revision = known?.revision ?? 0;
+    const existingCollection = this.#byKey.get(key);
+    const revision = existingCollection?.revision ?? 0;
     this.#drafts.withdraw(key, host);
     if (ifRevision !== null && ifRevision !== revision) return 'conflict';
-    if (known === undefined && text === null) return 'written';
-    if (this.#charter.era.engine === 'pbft') {
+    if (existingCollection === undefined && text === null) return 'written';
+    if (this.#eraVoting.era.engine === 'pbft') {
       // A voter that comes after the first f + 1 finds its write already in effect.
-      if (ifRevision === null && text === known?.text) return 'written';
+      if (ifRevision === null && text === existingCollection?.text) return 'written';
       const refusal = this.#drafts.submit({ host, key, revision, text });
       if (refusal !== null) return refusal;
     }
-    const sizeBytes = this.#sizeBytes - sizeOf(key, known?.text ?? null) + sizeOf(key, text);
-    const count = this.#byKey.size + (known === undefined ? 1 : 0);
+    const sizeBytes =
+      this.#sizeBytes - sizeOf(key, existingCollection?.text ?? null) + sizeOf(key, text);
+    const count = this.#byKey.size + (existingCollection === undefined ? 1 : 0);
     const { totalBytes, documents } = COLLECTION_LIMITS;
     if (sizeBytes > totalBytes || count > documents) return 'full';
     this.#sizeBytes = sizeBytes;
@@ -164,7 +165,7 @@ export class Collections {
   }
 }
 
-function order(a: BatchId, b: BatchId): number {
+function compareBatchIds(a: BatchId, b: BatchId): number {
   return a.bootCount - b.bootCount || a.sequence - b.sequence;
 }
 

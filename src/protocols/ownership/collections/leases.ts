@@ -16,18 +16,18 @@ import {
 } from '../../../ports/ownership/collections.ts';
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 
-export interface LeaseSurroundings {
+export interface LeaseContext {
   readonly clusterId: () => string | null;
   /** Counts the forced recoveries that this state has been through. */
   readonly recoveries: () => number;
 }
 
 export class Leases {
-  readonly #cluster: LeaseSurroundings;
+  readonly #cluster: LeaseContext;
   #byName = new Map<string, LeaseRecord>();
   #lastRevision = 0;
 
-  constructor(cluster: LeaseSurroundings) {
+  constructor(cluster: LeaseContext) {
     this.#cluster = cluster;
   }
 
@@ -45,9 +45,9 @@ export class Leases {
     return lease?.token === token && lease.host !== null && cluster === this.#cluster.clusterId();
   }
 
-  hasRoomFor(name: string): boolean {
+  hasCapacityFor(name: string): boolean {
     const fits = this.#byName.has(name) || this.#byName.size < LEASE_LIMITS.leases;
-    return fits || this.#firstRevoked() !== undefined;
+    return fits || this.#firstRevokedName() !== undefined;
   }
 
   apply(command: LeaseCommand): void {
@@ -81,20 +81,22 @@ export class Leases {
     } else if (change.type === 'renew') {
       if (!isOwn || lease.token !== change.token) return;
       this.#byName.set(name, { ...lease, sequence, revision: this.#nextRevision() });
-    } else if (lease === null ? this.#makeRoom() : isOwn || lease.revision === change.ifRevision) {
+    } else if (
+      lease === null ? this.#ensureCapacity() : isOwn || lease.revision === change.ifRevision
+    ) {
       const token = this.#nextRevision();
       this.#byName.set(name, { host, token, revision: token, sequence, ttlMs: change.ttlMs });
     }
   }
 
   /** A revoked lease for which no host is a candidate would otherwise keep its place forever. */
-  #makeRoom(): boolean {
+  #ensureCapacity(): boolean {
     if (this.#byName.size < LEASE_LIMITS.leases) return true;
-    const revoked = this.#firstRevoked();
+    const revoked = this.#firstRevokedName();
     return revoked !== undefined && this.#byName.delete(revoked);
   }
 
-  #firstRevoked(): string | undefined {
+  #firstRevokedName(): string | undefined {
     for (const [name, { host }] of this.#byName) if (host === null) return name;
     return undefined;
   }

@@ -6,12 +6,15 @@
 import type {
   CurrentImage,
   OpenImage,
-  RanCommand,
+  RunReportCommand,
   VmHistory,
 } from '../../../ports/ownership/history.ts';
 import type { ByteReader, ByteWriter } from '../bytes.ts';
 
-export function writeRan(writer: ByteWriter, { vm, epoch, host, images }: RanCommand): ByteWriter {
+export function writeRunReport(
+  writer: ByteWriter,
+  { vm, epoch, host, images }: RunReportCommand,
+): ByteWriter {
   writer.name(vm).number(epoch).name(host);
   return writer.list(images, ({ drive, file, format, backingFiles, isShared }) => {
     writer.document(drive).document(file).document(format);
@@ -19,7 +22,7 @@ export function writeRan(writer: ByteWriter, { vm, epoch, host, images }: RanCom
   });
 }
 
-export function readRan(reader: ByteReader): RanCommand {
+export function readRunReport(reader: ByteReader): RunReportCommand {
   const readImage = (): OpenImage => ({
     drive: reader.document(),
     file: reader.document(),

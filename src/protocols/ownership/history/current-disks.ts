@@ -25,7 +25,7 @@ export interface DeclaredDisks {
   readonly areCurrent: boolean;
 }
 
-export interface FollowedDisk {
+export interface TrackedDisk {
   /** The name of the disk's file in the VM's definition. */
   readonly declaredFile: string;
   readonly image: CurrentImage;
@@ -36,14 +36,14 @@ export type CurrentDisks =
    * `followed` lists the disks that have moved since the VM was defined. All other files in the
    * VM's definition are still current.
    */
-  | { readonly type: 'known'; readonly followed: readonly FollowedDisk[] }
+  | { readonly type: 'known'; readonly followed: readonly TrackedDisk[] }
   /** `host` has newer images, but has not reported their file names. */
   | { readonly type: 'unreported'; readonly host: string }
   /**
    * The VM wrote to `image`, which its definition does not account for. That image may have
    * replaced the definition's `declaredFile`.
    */
-  | ({ readonly type: 'unmatched' } & FollowedDisk);
+  | ({ readonly type: 'unmatched' } & TrackedDisk);
 
 export function currentDisks(declared: DeclaredDisks, history: VmHistory | null): CurrentDisks {
   const files = [...declared.sharedFiles, ...declared.localFiles];
@@ -54,14 +54,16 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
   const imageOf = (file: string): CurrentImage | undefined =>
     images.find((image) => image.file === file) ??
     images.find((image) => image.formerFiles.includes(file));
-  const strangers = images.filter(
+  const undeclaredImages = images.filter(
     (image) => image.drive !== null && !declared.topFiles.some((file) => imageOf(file) === image),
   );
-  const followed: FollowedDisk[] = [];
+  const followed: TrackedDisk[] = [];
   for (const declaredFile of files) {
     const image = imageOf(declaredFile);
     if (image === undefined) {
-      const suspect = strangers.find((other) => maySucceed(other, declaredFile, declared, history));
+      const suspect = undeclaredImages.find((other) =>
+        maySucceed(other, declaredFile, declared, history),
+      );
       if (suspect !== undefined) return { type: 'unmatched', declaredFile, image: suspect };
     } else if (!isAsDeclared(image, declaredFile, declared)) {
       followed.push({ declaredFile, image });

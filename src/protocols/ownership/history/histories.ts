@@ -4,11 +4,15 @@
  * local records. The table is kept only after the cluster has upgraded to data format 3.
  */
 
-import type { CurrentImage, RanCommand, VmHistory } from '../../../ports/ownership/history.ts';
+import type {
+  CurrentImage,
+  RunReportCommand,
+  VmHistory,
+} from '../../../ports/ownership/history.ts';
 import type { OwnershipRefusal, VmOwnership } from '../../../ports/ownership/types.ts';
 import { type ByteReader, ByteWriter } from '../bytes.ts';
 import { readHistory, writeHistory } from './codec.ts';
-import { imagesAfter, isReported } from './images.ts';
+import { isReported, mergeReportedImages } from './images.ts';
 
 /**
  * Limits on the VM histories. They keep log snapshots small, since each snapshot contains every
@@ -70,7 +74,7 @@ export class VmHistories {
   }
 
   /** Updates a VM's history when the VM gets a new owner or a new ownership epoch. */
-  ownerChanged({ vm, owner, epoch, by }: VmOwnership): void {
+  onOwnerChanged({ vm, owner, epoch, by }: VmOwnership): void {
     const before = this.get(vm) ?? NO_HISTORY;
     const hasCopiedDisks = by.type === 'migrated' && by.migrationId === before.copyingMigration;
     this.#byVm.delete(vm);
@@ -92,13 +96,13 @@ export class VmHistories {
   }
 
   /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
-  recovered({ vm, owner, epoch }: VmOwnership): void {
+  onRecovered({ vm, owner, epoch }: VmOwnership): void {
     const before = this.get(vm) ?? NO_HISTORY;
     const ended = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
     this.#byVm.set(vm, { ...before, ...ended, lastEpoch: epoch, lastOwner: owner });
   }
 
-  stopped(): void {
+  onVmStopped(): void {
     const unused = [...this.#byVm].filter(([vm]) => !this.#isInUse(vm));
     for (const [vm, { images }] of unused.slice(0, -this.#limits.unusedMax)) {
       this.#byVm.delete(vm);
@@ -109,7 +113,7 @@ export class VmHistories {
   /**
    * Records that this migration copies disks: once it commits, the source's images are outdated.
    */
-  copyPrepared(vm: string, migrationId: string): void {
+  recordDiskCopy(vm: string, migrationId: string): void {
     this.#change(vm, { copyingMigration: migrationId });
   }
 
@@ -117,7 +121,7 @@ export class VmHistories {
    * Records that the VM ran. A report is accepted after the VM stopped, but not after its owner
    * changed. Returns null on success.
    */
-  ran(report: RanCommand): OwnershipRefusal | null {
+  recordRun(report: RunReportCommand): OwnershipRefusal | null {
     const { vm, epoch, host } = report;
     const history = this.get(vm);
     if (history === null) return 'unknownVm';
@@ -125,7 +129,7 @@ export class VmHistories {
     if (history.lastOwner !== host) return 'otherOwner';
     if (isReported(history, report) && history.unreportedOn === null) return null;
     const revision = ++this.#lastRevision;
-    const images = imagesAfter(history, report, revision);
+    const images = mergeReportedImages(history, report, revision);
     const size = this.#imagesSize - sizeOf(history.images) + sizeOf(images);
     const { vmImagesSizeMax, imagesSizeMax } = this.#limits;
     if (sizeOf(images) > vmImagesSizeMax || size > imagesSizeMax) {
@@ -137,7 +141,7 @@ export class VmHistories {
     return null;
   }
 
-  hostStarted(host: string): void {
+  onHostStarted(host: string): void {
     for (const [vm, { claimedFrom }] of this.#byVm) {
       if (claimedFrom === host) this.#change(vm, { claimedFrom: null });
     }
@@ -147,7 +151,7 @@ export class VmHistories {
    * The VMs in use whose only current disks or memory may be on `host`. The memory counts if the VM
    * migrated away from `host` and has not yet been reported as running on its new owner.
    */
-  lastCopiesOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
+  vmsWithLastCopyOn(host: string, isOwned: (vm: string) => boolean): readonly string[] {
     return [...this.#byVm].flatMap(([vm, history]) => {
       const { images, unreportedOn, migratedFrom, ranEpoch, lastEpoch } = history;
       const hasDisks =
@@ -160,7 +164,9 @@ export class VmHistories {
 
   write(writer: ByteWriter): void {
     writer.number(this.#lastRevision);
-    writer.list([...this.#byVm], ([vm, history]) => writer.share(encodedOf(vm, history)));
+    writer.list([...this.#byVm], ([vm, history]) =>
+      writer.appendWithoutCopy(encodeCached(vm, history)),
+    );
   }
 
   /**
@@ -182,21 +188,21 @@ export class VmHistories {
 }
 
 /** A history never changes and belongs to one VM, so it is encoded once for all snapshots. */
-const encoded = new WeakMap<VmHistory, Uint8Array>();
+const encodedCache = new WeakMap<VmHistory, Uint8Array>();
 
-function encodedOf(vm: string, history: VmHistory): Uint8Array {
-  const known = encoded.get(history);
-  if (known !== undefined) return known;
+function encodeCached(vm: string, history: VmHistory): Uint8Array {
+  const cachedEncoding = encodedCache.get(history);
+  if (cachedEncoding !== undefined) return cachedEncoding;
   const writer = new ByteWriter().name(vm);
   writeHistory(writer, history);
   const bytes = writer.finish();
-  encoded.set(history, bytes);
+  encodedCache.set(history, bytes);
   return bytes;
 }
 
 function readEntry(reader: ByteReader): readonly [string, VmHistory] {
   const [entry, bytes] = reader.withBytes(() => [reader.name(), readHistory(reader)] as const);
-  encoded.set(entry[1], bytes);
+  encodedCache.set(entry[1], bytes);
   return entry;
 }
 

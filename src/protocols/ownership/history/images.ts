@@ -2,7 +2,7 @@
 import type {
   CurrentImage,
   OpenImage,
-  RanCommand,
+  RunReportCommand,
   VmHistory,
 } from '../../../ports/ownership/history.ts';
 
@@ -18,9 +18,9 @@ const DETACHED_MAX = 16;
  * Merges an owner's report of its VM's open images into the images known so far. A disk whose file
  * or host changed is stamped with `revision`, the history's next revision.
  */
-export function imagesAfter(
+export function mergeReportedImages(
   history: VmHistory,
-  { host, images }: RanCommand,
+  { host, images }: RunReportCommand,
   revision: number,
 ): readonly CurrentImage[] {
   const { isSameRun } = history;
@@ -30,7 +30,7 @@ export function imagesAfter(
       history.images.find((known) => isSameRun && known.drive === open.drive) ??
       history.images.find((known) => isSameDisk(known, open));
     if (before !== undefined) unmatched.delete(before);
-    const current = followed(before, open, open.isShared ? null : host);
+    const current = updatedImage(before, open, open.isShared ? null : host);
     // A disk with an unchanged file name on another host counts as a new copy only if the migration
     // copied disks, which `unreportedOn` records.
     const isCopy =
@@ -46,9 +46,9 @@ export function imagesAfter(
 }
 
 /** True if the report adds nothing to the history. */
-export function isReported(history: VmHistory, report: RanCommand): boolean {
+export function isReported(history: VmHistory, report: RunReportCommand): boolean {
   if (history.ranEpoch !== report.epoch) return false;
-  const next = imagesAfter(history, report, history.revision + 1);
+  const next = mergeReportedImages(history, report, history.revision + 1);
   return (
     next.length === history.images.length && next.every((a, at) => isEqual(a, history.images[at]))
   );
@@ -58,21 +58,24 @@ function isSameDisk({ file, formerFiles }: CurrentImage, open: OpenImage): boole
   return file === open.file || open.backingFiles.includes(file) || formerFiles.includes(open.file);
 }
 
-function followed(
+function updatedImage(
   before: CurrentImage | undefined,
   { drive, file, format, backingFiles }: OpenImage,
   host: string | null,
 ): CurrentImage {
   if (before === undefined) {
-    return { drive, file, format, host, formerFiles: bounded(backingFiles), movedAt: 0 };
+    return { drive, file, format, host, formerFiles: trimFormerFiles(backingFiles), movedAt: 0 };
   }
   const former = new Set([before.file, ...before.formerFiles]);
   const all = [...backingFiles.filter((backing) => !former.has(backing)), ...former];
-  const formerFiles = before.file === file ? before.formerFiles : bounded(all, file);
+  const formerFiles = before.file === file ? before.formerFiles : trimFormerFiles(all, file);
   return { ...before, drive, file, format, host, formerFiles };
 }
 
-function bounded(files: readonly string[], current: string | null = null): readonly string[] {
+function trimFormerFiles(
+  files: readonly string[],
+  current: string | null = null,
+): readonly string[] {
   const { newest, oldest } = FORMER_FILES_KEPT;
   const others = files.filter((file) => file !== current);
   return others.filter((_, at) => at < newest || at >= others.length - oldest);

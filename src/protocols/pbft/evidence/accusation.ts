@@ -1,13 +1,13 @@
 /** Detects replicas that signed contradictory messages, and shares the proof with the others. */
 
 import { isEqual } from '../../../util/equal-bytes.ts';
-import { checkOf } from '../certificate.ts';
+import { signatureCheckOf } from '../certificate.ts';
 import { primaryOf } from '../primary.ts';
 import type { PbftState } from '../state.ts';
 import { voteStatement } from '../statement.ts';
-import type { Body, MemberId, Said, Signed, Vote } from '../types.ts';
+import type { Body, MemberId, Signed, StatementMessage, Vote } from '../types.ts';
 import { leaveView } from '../views/view-change.ts';
-import { type Court, judge } from './evidence.ts';
+import { type EvidenceContext, evaluateProof } from './evidence.ts';
 
 /**
  * Checks whether the signed messages in `proof` prove their signer faulty. If so, reports it and
@@ -19,7 +19,7 @@ export function accuse(
   proof: readonly Signed[],
   forged: readonly Signed[] = [],
 ): void {
-  const court: Court = {
+  const context: EvidenceContext = {
     nullDigest: state.nullDigest,
     isSigned: ({ statement, signature }) =>
       !forged.some(
@@ -27,12 +27,12 @@ export function accuse(
       ),
     ...state.rules,
   };
-  const conviction = judge(court, proof);
+  const conviction = evaluateProof(context, proof);
   if (conviction === null) return;
   const { accused, offence } = conviction;
   const name = `${accused} ${offence}`;
-  if (state.convicted.has(name)) return;
-  state.convicted.add(name);
+  if (state.reportedOffences.has(name)) return;
+  state.reportedOffences.add(name);
   state.emit({ type: 'convicted', conviction });
   // Broadcast the proof, because the faulty replica may have shown the others only one half of it.
   for (const signed of proof) {
@@ -48,36 +48,39 @@ export function accuse(
  * PRE-PREPARE, received directly or attached to a backup's PREPARE, with the primary's earlier
  * ones.
  */
-export function suspectProposal(
+export function checkForConflictingProposal(
   state: PbftState,
   from: MemberId,
   body: Body,
-  { signed, proposalSignature }: Said,
+  { signed, proposalSignature }: StatementMessage,
 ): void {
   if (body.type !== 'prePrepare' && body.type !== 'prepare') return;
   const { vote } = body;
   const member = primaryOf(vote.view, state.members);
   const claim =
-    body.type === 'prePrepare' ? signed : claimed(state, member, vote, proposalSignature);
+    body.type === 'prePrepare'
+      ? signed
+      : attributedStatement(state, member, vote, proposalSignature);
   if (claim === null || member === state.self) return;
   const { newView, order, view } = state;
   const ordered = vote.view === view ? order?.digests.get(vote.sequence) : undefined;
   const isDisorderly = ordered !== undefined && ordered !== vote.digest;
-  const others = [state.witness.otherProposal(vote, claim), isDisorderly ? newView : null].filter(
-    (other) => other !== null,
-  );
+  const others = [
+    state.equivocationDetector.findConflictingProposal(vote, claim),
+    isDisorderly ? newView : null,
+  ].filter((other) => other !== null);
   for (const other of others) {
-    const ofClaim = checkOf(member, claim);
-    state.gate.ask(from, [checkOf(member, other), ofClaim], (forged) => {
+    const ofClaim = signatureCheckOf(member, claim);
+    state.verifier.verify(from, [signatureCheckOf(member, other), ofClaim], (forged) => {
       if (forged.length === 0) accuse(state, [other, claim]);
       // The proposal that we had stored was forged. Replace it with this genuine one, so that a
       // later conflicting proposal can still be proven.
-      else if (!forged.includes(ofClaim)) state.witness.replaceProposal(vote, claim);
+      else if (!forged.includes(ofClaim)) state.equivocationDetector.replaceProposal(vote, claim);
     });
   }
 }
 
-function claimed(
+function attributedStatement(
   state: PbftState,
   member: MemberId,
   vote: Vote,

@@ -11,17 +11,22 @@
  */
 
 import type { SignatureCheck } from '../../../ports/group/signatures.ts';
-import { innerChecks, isSound, type Rules, viewChangesIn } from '../certificate.ts';
+import {
+  decodeViewChanges,
+  isValidStatement,
+  nestedSignatureChecks,
+  type ValidationParameters,
+} from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
 import type { Body, Conviction, Digest, Offence, Signed, Vote, VoteType } from '../types.ts';
-import { orderOf } from '../views/new-view-order.ts';
+import { computeNewViewOrder } from '../views/new-view-order.ts';
 
-export interface Court extends Rules {
+export interface EvidenceContext extends ValidationParameters {
   readonly nullDigest: Digest;
   readonly isSigned: (check: SignatureCheck) => boolean;
 }
 
-const DOUBLE: Readonly<Record<VoteType, Offence>> = {
+const EQUIVOCATION_OFFENCES: Readonly<Record<VoteType, Offence>> = {
   prePrepare: 'two proposals',
   prepare: 'two prepares',
   commit: 'two commits',
@@ -29,45 +34,50 @@ const DOUBLE: Readonly<Record<VoteType, Offence>> = {
 };
 
 /** Returns null if the statements do not prove any replica faulty. */
-export function judge(court: Court, proof: readonly Signed[]): Conviction | null {
-  const statements = proof.map(({ statement }) => decodeStatement(court.domain, statement));
+export function evaluateProof(
+  context: EvidenceContext,
+  proof: readonly Signed[],
+): Conviction | null {
+  const statements = proof.map(({ statement }) => decodeStatement(context.domain, statement));
   const [first, second = null] = statements;
   if (!first || statements.includes(null) || proof.length > 2) return null;
   const accused = first.member;
-  if (accused > court.members || (second !== null && second.member !== accused)) return null;
-  if (!proof.every((signed) => court.isSigned({ member: accused, ...signed }))) return null;
+  if (accused > context.members || (second !== null && second.member !== accused)) return null;
+  if (!proof.every((signed) => context.isSigned({ member: accused, ...signed }))) return null;
   const offence =
     second === null
-      ? offenceOf(court, accused, first.body)
-      : offenceBetween(court, first.body, second.body);
+      ? offenceOf(context, accused, first.body)
+      : offenceBetween(context, first.body, second.body);
   return offence === null ? null : { accused, offence, proof };
 }
 
-function offenceOf(court: Court, member: number, body: Body): Offence | null {
+function offenceOf(context: EvidenceContext, member: number, body: Body): Offence | null {
   if (body.type !== 'viewChange' && body.type !== 'newView') return null;
-  const isHonest = isSound(member, body, court) && innerChecks(body, court).every(court.isSigned);
+  const isHonest =
+    isValidStatement(member, body, context) &&
+    nestedSignatureChecks(body, context).every(context.isSigned);
   if (isHonest) return null;
   return body.type === 'newView' ? 'invalid new view' : 'invalid view change';
 }
 
-function offenceBetween(court: Court, a: Body, b: Body): Offence | null {
+function offenceBetween(context: EvidenceContext, a: Body, b: Body): Offence | null {
   if ('vote' in a && 'vote' in b) {
     if (!isContradiction(a.vote, b.vote)) return null;
     // A correct replica commits only the batch that it accepted, so votes of different types must
     // agree too. Checkpoints use view 0, so they never conflict with other types.
-    return a.type === b.type ? DOUBLE[a.type] : 'two votes';
+    return a.type === b.type ? EQUIVOCATION_OFFENCES[a.type] : 'two votes';
   }
-  return offenceAgainst(court, a, b) ?? offenceAgainst(court, b, a);
+  return offenceAgainst(context, a, b) ?? offenceAgainst(context, b, a);
 }
 
-function offenceAgainst(court: Court, a: Body, b: Body): Offence | null {
+function offenceAgainst(context: EvidenceContext, a: Body, b: Body): Offence | null {
   if (a.type === 'commit' && b.type === 'viewChange') {
-    return isForgotten(a.vote, b) ? 'forgotten commit' : null;
+    return isCommitOmitted(a.vote, b) ? 'forgotten commit' : null;
   }
   if (a.type !== 'prePrepare' || b.type !== 'newView' || a.vote.view !== b.view) return null;
-  const viewChanges = viewChangesIn(b.view, b.viewChanges, court);
+  const viewChanges = decodeViewChanges(b.view, b.viewChanges, context);
   if (viewChanges === null) return null;
-  const digest = orderOf(viewChanges, court.nullDigest).digests.get(a.vote.sequence);
+  const digest = computeNewViewOrder(viewChanges, context.nullDigest).digests.get(a.vote.sequence);
   const isOther = digest !== undefined && digest !== a.vote.digest;
   return isOther ? 'proposal against the new view' : null;
 }
@@ -81,13 +91,15 @@ export function isContradiction(a: Vote, b: Vote): boolean {
  * sender faulty. A correct replica includes that batch's prepared certificate in every later
  * VIEW-CHANGE, until a checkpoint covers its sequence number.
  */
-export function isForgotten(
+export function isCommitOmitted(
   commit: Vote,
   { view, stable, prepared }: Extract<Body, { type: 'viewChange' }>,
 ): boolean {
   if (view <= commit.view || commit.sequence <= (stable?.vote.sequence ?? 0)) return false;
-  const known = prepared.find(({ vote }) => vote.sequence === commit.sequence);
+  const matchingPrepared = prepared.find(({ vote }) => vote.sequence === commit.sequence);
   return (
-    known === undefined || known.vote.view < commit.view || isContradiction(known.vote, commit)
+    matchingPrepared === undefined ||
+    matchingPrepared.vote.view < commit.view ||
+    isContradiction(matchingPrepared.vote, commit)
   );
 }

@@ -9,46 +9,46 @@
  * - started a later view without the committed batch.
  */
 import type { SignatureCheck } from '../../../ports/group/signatures.ts';
-import { certificateChecks, checkOf, viewChangesIn } from '../certificate.ts';
+import { certificateChecks, decodeViewChanges, signatureCheckOf } from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
 import type { Certificate, Conviction, Signed, Vote } from '../types.ts';
-import { type Court, isContradiction, judge } from './evidence.ts';
+import { type EvidenceContext, evaluateProof, isContradiction } from './evidence.ts';
 
 /**
  * Returns the replicas that are provably faulty, given two conflicting commit certificates for one
  * sequence number. `newViews` must hold every NEW-VIEW that a correct replica accepted.
  */
-export function culprits(
-  court: Court,
+export function findFaultyReplicas(
+  context: EvidenceContext,
   first: Certificate,
   second: Certificate,
   newViews: readonly Signed[],
 ): readonly Conviction[] {
   const [older, newer] = first.vote.view <= second.vote.view ? [first, second] : [second, first];
-  const words = [
-    ...certificateChecks(court, newer, 'commit'),
-    ...newViews.flatMap((newView) => statementsAgainst(court, older.vote, newView)),
+  const statements = [
+    ...certificateChecks(context, newer, 'commit'),
+    ...newViews.flatMap((newView) => statementsAgainst(context, older.vote, newView)),
   ];
-  return certificateChecks(court, older, 'commit').flatMap((commit) =>
-    words
+  return certificateChecks(context, older, 'commit').flatMap((commit) =>
+    statements
       .filter(({ member }) => member === commit.member)
-      .flatMap((signed) => judge(court, [commit, signed]) ?? []),
+      .flatMap((signed) => evaluateProof(context, [commit, signed]) ?? []),
   );
 }
 
 /** The VIEW-CHANGEs in a later NEW-VIEW, and the votes in them that conflict with `committed`. */
 function statementsAgainst(
-  court: Court,
+  context: EvidenceContext,
   committed: Vote,
   newView: Signed,
 ): readonly SignatureCheck[] {
-  const body = decodeStatement(court.domain, newView.statement)?.body;
+  const body = decodeStatement(context.domain, newView.statement)?.body;
   if (body?.type !== 'newView' || body.view <= committed.view) return [];
-  const viewChanges = viewChangesIn(body.view, body.viewChanges, court) ?? [];
+  const viewChanges = decodeViewChanges(body.view, body.viewChanges, context) ?? [];
   return viewChanges.flatMap(({ member, signed, viewChange }) => [
-    checkOf(member, signed),
+    signatureCheckOf(member, signed),
     ...viewChange.prepared
       .filter(({ vote }) => isContradiction(vote, committed))
-      .flatMap((rival) => certificateChecks(court, rival, 'prepare')),
+      .flatMap((rival) => certificateChecks(context, rival, 'prepare')),
   ]);
 }

@@ -10,15 +10,15 @@ import type { Digest, MemberId, Message, ViewStatus, Vote, VoteType } from '../t
 import { chunksOf } from './checkpoint.ts';
 import { retryTransfer } from './transfer.ts';
 
-const SENT_AT_ONCE = 8;
+const CATCH_UP_SLOTS_MAX = 8;
 
 export function sendViewStatus(state: PbftState): void {
   const last = state.isListener ? state.members : state.hosts;
   for (let to = 1; to <= last; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
   state.setTimer('status', state.timing.statusUs);
-  const request = state.own.outstanding?.said ?? null;
+  const request = state.own.outstanding?.message ?? null;
   if (request !== null) state.sendToOthers(request);
-  passOnRequests(state);
+  forwardPendingRequests(state);
   retryTransfer(state);
   for (const digest of missingBatches(state)) {
     state.sendToOthers({ type: 'fetch', what: 'batch', digest });
@@ -27,7 +27,7 @@ export function sendViewStatus(state: PbftState): void {
 
 export function sendViewStatusTo(state: PbftState, to: MemberId): void {
   if (state.isRecollecting) return send(state, to, { type: 'recollect' });
-  const { view, active, low: stable, executed } = state;
+  const { view, active, lowWatermark: stable, executed } = state;
   send(state, to, { type: 'status', view, active, stable, executed });
 }
 
@@ -35,7 +35,7 @@ export function sendViewStatusTo(state: PbftState, to: MemberId): void {
  * Forwards pending requests to the primary. Otherwise a host that sends its request only to the
  * backups could get a correct primary suspected and replaced.
  */
-function passOnRequests(state: PbftState): void {
+function forwardPendingRequests(state: PbftState): void {
   if (!state.active || state.isPrimary) return;
   for (const [member, { signed, sinceUs }] of state.pending) {
     if (member === state.self || state.nowUs - sinceUs < state.timing.statusUs) continue;
@@ -49,9 +49,12 @@ function passOnRequests(state: PbftState): void {
  */
 export function missingBatches(state: PbftState): readonly Digest[] {
   const next = state.slots.find(state.executed + 1)?.committed?.vote.digest;
-  if (next === undefined && state.early.size === 0) return [];
-  const wanted = [next, ...[...state.early.values()].map(({ vote }) => vote.digest)];
-  return [...new Set(wanted)]
+  if (next === undefined && state.earlyProposals.size === 0) return [];
+  const wantedDigests = [
+    next,
+    ...[...state.earlyProposals.values()].map(({ vote }) => vote.digest),
+  ];
+  return [...new Set(wantedDigests)]
     .filter((digest) => digest !== undefined)
     .filter((digest) => !state.batches.has(digest));
 }
@@ -85,34 +88,34 @@ export function answerFetch(
   if (found !== undefined) send(state, from, { type: what, bytes: found });
 }
 
-export function takeViewStatus(state: PbftState, from: MemberId, viewStatus: ViewStatus): void {
+export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewStatus): void {
   const before = state.standings.get(from);
   state.standings.set(from, viewStatus);
   if (state.isListener) return;
-  if (from <= state.members) tellOfView(state, from, viewStatus);
+  if (from <= state.members) sendViewIfBehind(state, from, viewStatus);
   const { certificate, chunks } = state.stable;
   // The peer's stable checkpoint is older than ours, so send it our checkpoint's certificate. It
   // cannot get the individual votes any more, because we have discarded them.
-  if (certificate !== null && viewStatus.stable < state.low) {
+  if (certificate !== null && viewStatus.stable < state.lowWatermark) {
     send(state, from, { type: 'stable', certificate, chunks });
   }
-  if (viewStatus.executed < state.low) return;
+  if (viewStatus.executed < state.lowWatermark) return;
   // If the peer is still making progress, its messages are probably in flight, so don't resend.
   if (before !== undefined && before.executed !== viewStatus.executed) return;
   const first = viewStatus.executed + 1;
-  for (let sequence = first; sequence < first + SENT_AT_ONCE; sequence += 1) {
+  for (let sequence = first; sequence < first + CATCH_UP_SLOTS_MAX; sequence += 1) {
     const slot = state.slots.find(sequence);
     if (slot !== null) sendSlot(state, from, slot);
   }
   for (const [sequence, votes] of state.checkpointVotes) {
-    const own = votes.get(state.self);
-    if (own !== undefined && sequence > viewStatus.stable) {
-      sendVote(state, from, 'checkpoint', own.vote, own.signature);
+    const ownVote = votes.get(state.self);
+    if (ownVote !== undefined && sequence > viewStatus.stable) {
+      sendVote(state, from, 'checkpoint', ownVote.vote, ownVote.signature);
     }
   }
 }
 
-function tellOfView(state: PbftState, to: MemberId, { view, active }: ViewStatus): void {
+function sendViewIfBehind(state: PbftState, to: MemberId, { view, active }: ViewStatus): void {
   const isBehind = view < state.view || (view === state.view && !active);
   if (!isBehind) return;
   const signed = state.active ? state.newView : state.viewChanges.get(state.self)?.signed;

@@ -2,7 +2,7 @@
  * Checkpoints. Every few batches the replicas vote on their state's digest. Once a quorum agrees,
  * the checkpoint is stable and replaces all earlier records.
  */
-import { say } from '../saying.ts';
+import { broadcastStatement } from '../broadcast.ts';
 import { signaturesFor } from '../slots.ts';
 import type { Checkpoint, PbftState } from '../state.ts';
 import type { Certificate, Digest, MemberId, PbftRecord, Vote } from '../types.ts';
@@ -16,19 +16,22 @@ export function chunksOf(state: Uint8Array, chunkBytes: number): readonly Uint8A
 }
 
 /** The root digest of a state whose chunks have these digests. */
-export function rootOf(digest: (bytes: Uint8Array) => Digest, chunks: readonly Digest[]): Digest {
+export function rootDigestOf(
+  digest: (bytes: Uint8Array) => Digest,
+  chunks: readonly Digest[],
+): Digest {
   return digest(new TextEncoder().encode(chunks.join('\n')));
 }
 
 export function takeCheckpoint(state: PbftState, sequence: number): void {
   const bytes = state.machine.encode();
   const chunks = chunksOf(bytes, state.limits.chunkBytes).map(state.digest);
-  const vote = { view: 0, sequence, digest: rootOf(state.digest, chunks) };
+  const vote = { view: 0, sequence, digest: rootDigestOf(state.digest, chunks) };
   state.checkpoints.set(sequence, { vote, state: bytes, chunks });
-  if (!state.isListener) say(state, { type: 'checkpoint', vote });
+  if (!state.isListener) broadcastStatement(state, { type: 'checkpoint', vote });
 }
 
-export function takeCheckpointVote(
+export function onCheckpointVote(
   state: PbftState,
   member: MemberId,
   vote: Vote,
@@ -37,7 +40,8 @@ export function takeCheckpointVote(
   const { sequence, digest } = vote;
   // Ignore votes for checkpoints that are already stable or far ahead. If we really lag that far, a
   // peer will send us the checkpoint's certificate instead.
-  if (sequence <= state.low || sequence > state.low + 2 * state.limits.window) return;
+  if (sequence <= state.lowWatermark || sequence > state.lowWatermark + 2 * state.limits.window)
+    return;
   let votes = state.checkpointVotes.get(sequence);
   if (votes === undefined) {
     votes = new Map();
@@ -54,10 +58,10 @@ export function takeCheckpointVote(
  */
 export function adoptStable(state: PbftState, certificate: Certificate): boolean {
   const { sequence, digest } = certificate.vote;
-  if (sequence <= state.low) return true;
-  const own = state.checkpoints.get(sequence);
-  if (own === undefined || own.vote.digest !== digest) return false;
-  makeStable(state, certificate, own);
+  if (sequence <= state.lowWatermark) return true;
+  const ownCheckpoint = state.checkpoints.get(sequence);
+  if (ownCheckpoint === undefined || ownCheckpoint.vote.digest !== digest) return false;
+  makeStable(state, certificate, ownCheckpoint);
   return true;
 }
 
@@ -73,10 +77,10 @@ export function makeStable(
   if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
     state.transfer = null;
   state.slots.dropThrough(sequence);
-  for (const map of [state.checkpoints, state.checkpointVotes, state.early]) {
+  for (const map of [state.checkpoints, state.checkpointVotes, state.earlyProposals]) {
     for (const each of map.keys()) if (each <= sequence) map.delete(each);
   }
-  state.witness.forget(sequence);
+  state.equivocationDetector.forget(sequence);
   dropBatches(state);
   state.nextSequence = Math.max(state.nextSequence, sequence + 1);
   state.replaceRecords(recordsOf(state));
@@ -88,7 +92,7 @@ export function dropBatches(state: PbftState): void {
   for (const [, { accepted, prepared, committed }] of state.slots.list()) {
     for (const each of [accepted, prepared, committed]) if (each) used.add(each.vote.digest);
   }
-  for (const { vote } of state.early.values()) used.add(vote.digest);
+  for (const { vote } of state.earlyProposals.values()) used.add(vote.digest);
   for (const digest of state.batches.keys()) if (!used.has(digest)) state.batches.delete(digest);
 }
 
@@ -98,13 +102,14 @@ function recordsOf(state: PbftState): readonly PbftRecord[] {
   const records: PbftRecord[] = [{ type: 'stable', certificate, state: bytes }];
   if (state.newView !== null) records.push({ type: 'entered', newView: state.newView });
   if (!state.active) records.push({ type: 'closed', view: state.view });
-  if (state.enteredBy !== null) records.push({ type: 'entered', newView: state.enteredBy });
-  state.recorded.clear();
+  if (state.unsentNewView !== null) records.push({ type: 'entered', newView: state.unsentNewView });
+  state.persistedBatches.clear();
   for (const [, { accepted, prepared }] of state.slots.list()) {
     for (const { vote } of [accepted, prepared].filter((each) => each !== null)) {
       const batch = state.batches.get(vote.digest);
-      if (batch === undefined || batch.length === 0 || state.recorded.has(vote.digest)) continue;
-      state.recorded.add(vote.digest);
+      if (batch === undefined || batch.length === 0 || state.persistedBatches.has(vote.digest))
+        continue;
+      state.persistedBatches.add(vote.digest);
       records.push({ type: 'batch', bytes: batch });
     }
     if (accepted !== null) records.push({ type: 'accepted', ...accepted });

@@ -13,7 +13,7 @@ interface LastStatement {
 export class LastStatements {
   readonly #statements = new Map<MemberId, LastStatement>();
 
-  heard(member: MemberId, body: Body, signed: Signed): void {
+  record(member: MemberId, body: Body, signed: Signed): void {
     if (body.type === 'request' || body.type === 'newView' || body.type === 'checkpoint') return;
     const { view } = body.type === 'viewChange' ? body : body.vote;
     const rank =

@@ -3,22 +3,22 @@
  * arrived.
  */
 
+import { broadcastStatement } from '../broadcast.ts';
 import { certificateChecks } from '../certificate.ts';
-import { say } from '../saying.ts';
 import type { PbftState } from '../state.ts';
 import { decodeStatement } from '../statement.ts';
 import type { PbftRecord } from '../types.ts';
-import { enter, proposeAgain } from '../views/new-view.ts';
-import { sayViewChange } from '../views/view-change.ts';
+import { enterView, proposeAgain } from '../views/new-view.ts';
+import { sendViewChange } from '../views/view-change.ts';
 import { chunksOf } from './checkpoint.ts';
 
 export function restore(state: PbftState, records: readonly PbftRecord[]): void {
-  for (const record of records) takeRecord(state, record);
+  for (const record of records) replayRecord(state, record);
   const last = state.slots.list().at(-1)?.[0] ?? 0;
-  state.nextSequence = Math.max(last + 1, state.low + 1, state.nextSequence);
+  state.nextSequence = Math.max(last + 1, state.lowWatermark + 1, state.nextSequence);
 }
 
-function takeRecord(state: PbftState, record: PbftRecord): void {
+function replayRecord(state: PbftState, record: PbftRecord): void {
   switch (record.type) {
     case 'stable': {
       const { certificate, state: bytes } = record;
@@ -32,7 +32,7 @@ function takeRecord(state: PbftState, record: PbftRecord): void {
     case 'batch': {
       const digest = state.digest(record.bytes);
       state.batches.set(digest, record.bytes);
-      state.recorded.add(digest);
+      state.persistedBatches.add(digest);
       return;
     }
     case 'accepted': {
@@ -45,7 +45,7 @@ function takeRecord(state: PbftState, record: PbftRecord): void {
       const { vote } = certificate;
       state.slotAt(vote.sequence).prepared = certificate;
       for (const signed of certificateChecks(state.rules, certificate, 'prepare')) {
-        state.lastStatements.heard(signed.member, { type: 'prepare', vote }, signed);
+        state.lastStatements.record(signed.member, { type: 'prepare', vote }, signed);
       }
       return;
     }
@@ -55,20 +55,24 @@ function takeRecord(state: PbftState, record: PbftRecord): void {
       return;
     case 'entered': {
       const body = decodeStatement(state.rules.domain, record.newView.statement)?.body;
-      if (body?.type === 'newView') enter(state, body.view, body.viewChanges, record.newView);
+      if (body?.type === 'newView') enterView(state, body.view, body.viewChanges, record.newView);
     }
   }
 }
 
-export function sayAgain(state: PbftState): void {
-  if (!state.active) return sayViewChange(state);
+export function resendStatements(state: PbftState): void {
+  if (!state.active) return sendViewChange(state);
   for (const [, { accepted, prepared }] of state.slots.list()) {
     if (accepted?.vote.view !== state.view) continue;
     const { vote, signature } = accepted;
     if (state.isPrimary) {
-      say(state, { type: 'prePrepare', vote }, { batch: state.batches.get(vote.digest) ?? null });
-    } else say(state, { type: 'prepare', vote }, { proposalSignature: signature });
-    if (prepared?.vote.view === state.view) say(state, { type: 'commit', vote });
+      broadcastStatement(
+        state,
+        { type: 'prePrepare', vote },
+        { batch: state.batches.get(vote.digest) ?? null },
+      );
+    } else broadcastStatement(state, { type: 'prepare', vote }, { proposalSignature: signature });
+    if (prepared?.vote.view === state.view) broadcastStatement(state, { type: 'commit', vote });
   }
   proposeAgain(state);
 }

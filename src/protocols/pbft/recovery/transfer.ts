@@ -3,7 +3,7 @@
  * certificate.
  */
 
-import { joined } from '../../consensus/sessions/table.ts';
+import { concatBytes } from '../../consensus/sessions/table.ts';
 import { settleRequests } from '../execution.ts';
 import type { PbftState } from '../state.ts';
 import type { Certificate, Digest, MemberId } from '../types.ts';
@@ -30,13 +30,13 @@ export function beginTransfer(
   chunks: readonly Digest[],
 ): void {
   const { sequence } = certificate.vote;
-  if (sequence <= (state.transfer?.certificate.vote.sequence ?? state.low)) return;
+  if (sequence <= (state.transfer?.certificate.vote.sequence ?? state.lowWatermark)) return;
   const received = new Map(
     [...(state.transfer?.received ?? [])].filter(([digest]) => chunks.includes(digest)),
   );
   const isOfDamagedState = sequence <= state.executed;
   state.transfer = { certificate, chunks, received, isOfDamagedState, source };
-  goOn(state, state.transfer);
+  fetchNextChunkOrFinish(state, state.transfer);
 }
 
 /** Retries the transfer with the next replica. */
@@ -45,19 +45,22 @@ export function retryTransfer(state: PbftState): void {
   if (transfer === null) return;
   transfer.source = 1 + (transfer.source % state.members);
   if (transfer.source === state.self) transfer.source = 1 + (transfer.source % state.members);
-  goOn(state, transfer);
+  fetchNextChunkOrFinish(state, transfer);
 }
 
-export function takeChunk(state: PbftState, bytes: Uint8Array): void {
+export function onChunk(state: PbftState, bytes: Uint8Array): void {
   const { transfer } = state;
   if (transfer === null) return;
   const digest = state.digest(bytes);
   if (!transfer.chunks.includes(digest) || transfer.received.has(digest)) return;
   transfer.received.set(digest, bytes);
-  goOn(state, transfer);
+  fetchNextChunkOrFinish(state, transfer);
 }
 
-function goOn(state: PbftState, { chunks, received, certificate, source }: Transfer): void {
+function fetchNextChunkOrFinish(
+  state: PbftState,
+  { chunks, received, certificate, source }: Transfer,
+): void {
   const missing = chunks.find((digest) => !received.has(digest));
   if (missing !== undefined) {
     const message = { type: 'fetch', what: 'chunk', digest: missing } as const;
@@ -66,7 +69,7 @@ function goOn(state: PbftState, { chunks, received, certificate, source }: Trans
   state.transfer = null;
   // This replica may have caught up by itself in the meantime, and must not roll its state back.
   if (adoptStable(state, certificate)) return;
-  const bytes = joined(chunks.flatMap((digest) => received.get(digest) ?? []));
+  const bytes = concatBytes(chunks.flatMap((digest) => received.get(digest) ?? []));
   state.machine.restore(bytes);
   state.executed = certificate.vote.sequence;
   makeStable(state, certificate, { state: bytes, chunks });

@@ -9,7 +9,7 @@ export interface NewViewOrder {
   readonly digests: ReadonlyMap<number, Digest>;
 }
 
-export function orderOf(
+export function computeNewViewOrder(
   viewChanges: readonly SignedViewChange[],
   nullDigest: Digest,
 ): NewViewOrder {

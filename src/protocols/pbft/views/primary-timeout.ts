@@ -5,21 +5,21 @@
 import type { PbftState } from '../state.ts';
 import { viewTimeoutUs } from './view-change.ts';
 
-export function awaitOldest(state: PbftState): void {
+export function timeOldestRequest(state: PbftState): void {
   if (!state.active || state.isListener) return;
-  const { waitingFor } = state;
+  const { awaitedRequest } = state;
   const isUnchanged =
-    waitingFor === null
+    awaitedRequest === null
       ? state.pending.size === 0
-      : !state.machine.isServed(waitingFor.member, waitingFor);
+      : !state.machine.isExecuted(awaitedRequest.member, awaitedRequest);
   if (isUnchanged) return;
   const [oldest] = state.pending;
   if (oldest === undefined) {
     state.emit({ type: 'cancelTimer', id: 'view' });
-    state.waitingFor = null;
+    state.awaitedRequest = null;
     return;
   }
   const [member, { request }] = oldest;
-  state.waitingFor = { member, number: request.number };
+  state.awaitedRequest = { member, number: request.number };
   state.setTimer('view', viewTimeoutUs(state));
 }

@@ -8,18 +8,18 @@
  */
 import type { PlanGoal } from '../../../ports/placement.ts';
 import type { Solution } from '../../../ports/solver.ts';
-import { type Choice, inLegalOrder } from '../choices.ts';
+import type { PlacementChecker } from '../checker.ts';
+import { type HostAssignment, orderLegally } from '../choices.ts';
 import type { Cluster } from '../cluster.ts';
 import { Evaluator } from '../evaluator.ts';
-import type { Judge } from '../judge.ts';
-import { judgeFor, type PlannedSteps, planOf } from '../planning.ts';
+import { checkerFor, type PlannedSteps, planOf } from '../planning.ts';
 import type { Problem } from '../problem.ts';
-import { linearModel, on } from './linear-model.ts';
+import { assignmentVariable, linearModel } from './linear-model.ts';
 
 export interface ExactTask {
   readonly model: string;
   /** Turns the solver's solution into a plan that is never worse than the heuristic one. */
-  conclude(solution: Solution): PlannedSteps;
+  toPlan(solution: Solution): PlannedSteps;
 }
 
 /** The limit on VMs times hosts. Larger models are rarely solved while an operator waits. */
@@ -42,22 +42,23 @@ export function exactTask(
 ): ExactTask | null {
   const { hosts } = cluster;
   if (hosts.length * hosts.flatMap(({ vms }) => vms).length > PLACES_MAX) return null;
-  const judge = judgeFor(goal, cluster);
-  const { broken, cost } = judge.evaluator;
+  const checker = checkerFor(goal, cluster);
+  const { violationCount, cost } = checker.evaluator;
   const mayGain = {
     evacuate: searched.stays.length > 0,
     rebalance: cost > TOLERANCE,
     place: false,
     restore: false,
   };
-  if (broken > 0 || !mayGain[goal.type]) return null;
-  const problem = goal.type === 'evacuate' ? evacuation(judge, goal.subject) : withOpenHosts(judge);
+  if (violationCount > 0 || !mayGain[goal.type]) return null;
+  const problem =
+    goal.type === 'evacuate' ? evacuationProblem(checker, goal.subject) : withOpenHosts(checker);
   const searchedCost = costAfter(
     problem,
-    searched.steps.map(({ vm, to }) => ({ vm: judge.vm(vm) ?? 0, host: judge.host(to) ?? 0 })),
+    searched.steps.map(({ vm, to }) => ({ vm: checker.vm(vm) ?? 0, host: checker.host(to) ?? 0 })),
   );
-  const conclude = (solution: Solution): PlannedSteps => {
-    const choices = inLegalOrder(judge, choicesIn(solution, problem));
+  const toPlan = (solution: Solution): PlannedSteps => {
+    const choices = orderLegally(checker, assignmentsFromSolution(solution, problem));
     const solvedCost = choices === null ? searchedCost : costAfter(problem, choices);
     const isBetter = choices !== null && solvedCost < searchedCost - TOLERANCE;
     const best = isBetter ? planOf(goal, cluster, choices) : searched;
@@ -65,28 +66,31 @@ export function exactTask(
       Math.abs((isBetter ? solvedCost : searchedCost) - solution.cost) <= TOLERANCE;
     return solution.isProven && meetsBound ? { ...best, isOptimal: true } : best;
   };
-  return { model: linearModel(inMib(problem)), conclude };
+  return { model: linearModel(rescaleToMib(problem)), toPlan };
 }
 
 /**
  * Models an evacuation: each VM that leaves the host lowers the cost by 1, and all other VMs stay.
  */
-function evacuation(judge: Judge, subject: string): Problem {
-  const from = judge.host(subject);
-  const problem = withOpenHosts(judge, (origin) => origin === from);
+function evacuationProblem(checker: PlacementChecker, subject: string): Problem {
+  const from = checker.host(subject);
+  const problem = withOpenHosts(checker, (origin) => origin === from);
   return {
     ...problem,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
     vms: problem.vms.map((vm) => ({ ...vm, moveCost: vm.host === from ? -1 : 0 })),
-    moveCosts: { perVm: 1, perService: 0, between: null },
+    migrationCosts: { perVm: 1, perService: 0, between: null },
   };
 }
 
-function withOpenHosts(judge: Judge, mayLeave: (origin: number) => boolean = () => true): Problem {
-  const { problem } = judge.evaluator;
+function withOpenHosts(
+  checker: PlacementChecker,
+  mayLeave: (origin: number) => boolean = () => true,
+): Problem {
+  const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm) => {
     const isOpen = (host: number): boolean =>
-      mayLeave(vm.host) && !judge.isClosed(host) && vm.allowed?.[host] !== 0;
+      mayLeave(vm.host) && !checker.isClosed(host) && vm.allowed?.[host] !== 0;
     const allowed = Uint8Array.from(problem.hosts, (_, host) =>
       Number(host === vm.host || isOpen(host)),
     );
@@ -99,7 +103,7 @@ function withOpenHosts(judge: Judge, mayLeave: (origin: number) => boolean = () 
  * Rescales memory to MiB without changing costs, because byte counts overwhelm a solver's
  * tolerances.
  */
-function inMib(problem: Problem): Problem {
+function rescaleToMib(problem: Problem): Problem {
   const unitOf = (resource: number): number => (resource === 0 ? MIB : 1);
   const scaled = (amounts: readonly number[]) => amounts.map((amount, at) => amount / unitOf(at));
   return {
@@ -116,14 +120,17 @@ function inMib(problem: Problem): Problem {
   };
 }
 
-function choicesIn({ ones }: Solution, { vms, hosts }: Problem): readonly Choice[] {
+function assignmentsFromSolution(
+  { ones }: Solution,
+  { vms, hosts }: Problem,
+): readonly HostAssignment[] {
   return vms.flatMap(({ host: origin }, vm) => {
-    const host = hosts.findIndex((_, at) => at !== origin && ones.has(on(vm, at)));
+    const host = hosts.findIndex((_, at) => at !== origin && ones.has(assignmentVariable(vm, at)));
     return host < 0 ? [] : { vm, host };
   });
 }
 
-function costAfter(problem: Problem, choices: readonly Choice[]): number {
+function costAfter(problem: Problem, choices: readonly HostAssignment[]): number {
   const evaluator = new Evaluator(problem);
   for (const { vm, host } of choices) evaluator.move(vm, host);
   return evaluator.cost;

@@ -9,9 +9,13 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { HeldMove, PlacementProblem, PlanGoal } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import { type MoveOrder, type MoveReport, PASSING } from './plan-run.ts';
+import {
+  type MigrationOrder,
+  type PlannedMigrationReport,
+  TRANSIENT_ERROR_CODES,
+} from './plan-run.ts';
 
-export interface OrderedMove extends Omit<MoveOrder, 'from'> {
+export interface OrderedMigration extends Omit<MigrationOrder, 'from'> {
   readonly planId: string;
   readonly operator: string;
   /** The downtime limit for this migration; 0 selects the source's default. */
@@ -20,10 +24,10 @@ export interface OrderedMove extends Omit<MoveOrder, 'from'> {
 }
 
 /** One attempt at one migration of a plan. */
-export type Attempt = Pick<OrderedMove, 'planId' | 'vm' | 'retries'>;
+export type Attempt = Pick<OrderedMigration, 'planId' | 'vm' | 'retries'>;
 
 export interface Order {
-  readonly move: OrderedMove;
+  readonly migration: OrderedMigration;
   /** The host that runs the plan. */
   readonly planner: string;
 }
@@ -77,7 +81,7 @@ export type OrderEffect =
  */
 export interface OrderStep {
   readonly effects: readonly OrderEffect[];
-  readonly report: MoveReport;
+  readonly report: PlannedMigrationReport;
 }
 
 /**
@@ -92,79 +96,93 @@ const REPORTS_MAX = 4_096;
 const CUTOVERS_MIN = 2;
 
 export class Orders {
-  readonly #known: SourceKnowledge;
+  readonly #knowledge: SourceKnowledge;
   /**
    * The latest status of each migration attempt that a plan ordered: `moving` while it runs, and
    * then its result.
    */
-  readonly #reports = new Map<string, MoveReport>();
+  readonly #reports = new Map<string, PlannedMigrationReport>();
   /** For each VM that is migrating for a plan, the latest order received for that migration. */
-  readonly #orders = new Map<string, OrderedMove>();
+  readonly #orders = new Map<string, OrderedMigration>();
 
   /** How often each VM's plan has asked for its cutover. */
-  readonly #cutovers = new Map<string, number>();
+  readonly #cutoverAttempts = new Map<string, number>();
 
   constructor(known: SourceKnowledge) {
-    this.#known = known;
+    this.#knowledge = known;
   }
 
   step(input: OrderInput): OrderStep {
-    if (input.type === 'order') return this.#order(input);
-    return { effects: [], report: this.#ended(input.move, input.outcome) };
+    if (input.type === 'order') return this.#onOrder(input);
+    return { effects: [], report: this.#onMigrationEnded(input.migration, input.outcome) };
   }
 
-  #order({ move, planner }: Order): OrderStep {
-    const { self, trustsPeers } = this.#known;
+  #onOrder({ migration, planner }: Order): OrderStep {
+    const { self, trustsPeers } = this.#knowledge;
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers())
-      return { effects: [], report: { type: 'failed', problem: untrusted(self) } };
-    const known = this.#reports.get(keyOf(move)) ?? this.#earlier(move);
-    if (known?.type === 'moving') return this.#underWay(move);
-    this.#orders.delete(move.vm);
+      return { effects: [], report: { type: 'failed', problem: untrustedPeerProblem(self) } };
+    const known = this.#reports.get(keyOf(migration)) ?? this.#existingStatus(migration);
+    if (known?.type === 'moving') return this.#updateRunningMigration(migration);
+    this.#orders.delete(migration.vm);
     if (known !== null) return { effects: [], report: known };
-    if (move.isWithdrawn) return { effects: [], report: this.#keep(move, destinationLost(move)) };
-    if (move.hold === 'cancel') return { effects: [], report: { type: 'busy' } };
-    this.#orders.set(move.vm, move);
-    return { effects: [{ type: 'migrate' }], report: this.#keep(move, { type: 'moving' }) };
+    if (migration.isWithdrawn)
+      return {
+        effects: [],
+        report: this.#storeReport(migration, destinationLostReport(migration)),
+      };
+    if (migration.hold === 'cancel') return { effects: [], report: { type: 'busy' } };
+    this.#orders.set(migration.vm, migration);
+    return {
+      effects: [{ type: 'migrate' }],
+      report: this.#storeReport(migration, { type: 'moving' }),
+    };
   }
 
-  #ended(move: OrderedMove, outcome: Outcome<PlacementProblem | null>): MoveReport {
-    assert(this.#reports.get(keyOf(move))?.type === 'moving', 'only a running migration ends');
-    this.#cutovers.delete(move.vm);
-    const wasWithdrawn = this.#orders.get(move.vm)?.isWithdrawn === true;
-    this.#orders.delete(move.vm);
-    if (outcome.ok) return this.#keep(move, moved(outcome.value));
-    if (wasWithdrawn) return this.#keep(move, destinationLost(move));
+  #onMigrationEnded(
+    migration: OrderedMigration,
+    outcome: Outcome<PlacementProblem | null>,
+  ): PlannedMigrationReport {
+    assert(this.#reports.get(keyOf(migration))?.type === 'moving', 'only a running migration ends');
+    this.#cutoverAttempts.delete(migration.vm);
+    const wasWithdrawn = this.#orders.get(migration.vm)?.isWithdrawn === true;
+    this.#orders.delete(migration.vm);
+    if (outcome.ok) return this.#storeReport(migration, completedReport(outcome.value));
+    if (wasWithdrawn) return this.#storeReport(migration, destinationLostReport(migration));
     const { code, message, hint } = outcome.error;
     if (code === 'ERR_DWCP_LIMIT') {
       // The host has reached its limit on concurrent migrations.
-      this.#reports.delete(keyOf(move));
+      this.#reports.delete(keyOf(migration));
       return { type: 'busy' };
     }
-    return this.#keep(move, { type: 'failed', problem: { code, message, hint } });
+    return this.#storeReport(migration, { type: 'failed', problem: { code, message, hint } });
   }
 
-  #underWay(move: OrderedMove): OrderStep {
-    const effects = this.#steer(move);
-    const held = move.hold === undefined ? undefined : this.#known.held(move.vm);
-    if (held === undefined) return { effects, report: { type: 'moving' } };
-    const hold = held.isHolding && { hold: { downtimeMs: held.downtimeMs } };
+  #updateRunningMigration(migration: OrderedMigration): OrderStep {
+    const effects = this.#applyOrderChanges(migration);
+    const heldMigration =
+      migration.hold === undefined ? undefined : this.#knowledge.held(migration.vm);
+    if (heldMigration === undefined) return { effects, report: { type: 'moving' } };
+    const hold = heldMigration.isHolding && { hold: { downtimeMs: heldMigration.downtimeMs } };
     return {
-      effects: [...effects, ...this.#steerHeld(move, held)],
+      effects: [...effects, ...this.#applyHoldOrder(migration, heldMigration)],
       report: { type: 'moving', ...hold },
     };
   }
 
-  #steerHeld({ vm, hold }: OrderedMove, held: HeldMigration): readonly OrderEffect[] {
-    const { migrationId, isCuttingOver, problem, downtimeMs } = held;
-    if (hold === 'keep') this.#cutovers.delete(vm);
+  #applyHoldOrder(
+    { vm, hold }: OrderedMigration,
+    heldMigration: HeldMigration,
+  ): readonly OrderEffect[] {
+    const { migrationId, isCuttingOver, problem, downtimeMs } = heldMigration;
+    if (hold === 'keep') this.#cutoverAttempts.delete(vm);
     if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
     if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
-    const tried = this.#cutovers.get(vm) ?? 0;
-    if (tried >= CUTOVERS_MIN && problem !== null && !PASSING.has(problem.code)) {
+    const attempts = this.#cutoverAttempts.get(vm) ?? 0;
+    if (attempts >= CUTOVERS_MIN && problem !== null && !TRANSIENT_ERROR_CODES.has(problem.code)) {
       return [{ type: 'giveUp', migrationId, problem }];
     }
-    this.#cutovers.set(vm, tried + 1);
+    this.#cutoverAttempts.set(vm, attempts + 1);
     return [{ type: 'cutover', migrationId }];
   }
 
@@ -173,15 +191,15 @@ export class Orders {
    * bandwidth. The bandwidth is set only when the plan changes it, so that an operator's own `dwcp
    * limit` is not overwritten.
    */
-  #steer(move: OrderedMove): readonly OrderEffect[] {
-    const migrationId = this.#known.guest(move.vm)?.migrationId ?? null;
-    const before = this.#orders.get(move.vm);
+  #applyOrderChanges(migration: OrderedMigration): readonly OrderEffect[] {
+    const migrationId = this.#knowledge.guest(migration.vm)?.migrationId ?? null;
+    const before = this.#orders.get(migration.vm);
     if (migrationId === null || before?.isWithdrawn === true) return [];
-    this.#orders.set(move.vm, move);
+    this.#orders.set(migration.vm, migration);
     // A restarted agent has forgotten which plan and operator requested the migration.
     const effects: OrderEffect[] = before === undefined ? [{ type: 'attribute', migrationId }] : [];
-    if (move.isWithdrawn) return [...effects, { type: 'cancel', migrationId }];
-    if (move.maxBandwidth === (before?.maxBandwidth ?? 0)) return effects;
+    if (migration.isWithdrawn) return [...effects, { type: 'cancel', migrationId }];
+    if (migration.maxBandwidth === (before?.maxBandwidth ?? 0)) return effects;
     return [...effects, { type: 'limit', migrationId }];
   }
 
@@ -189,22 +207,26 @@ export class Orders {
    * The status of an ordered VM that is already migrating or has already arrived, for example after
    * an agent restart. Null if the migration should start now.
    */
-  #earlier({ vm, to, hold }: OrderedMove): MoveReport | null {
-    const held = this.#known.held(vm);
-    if (held !== undefined) {
+  #existingStatus({ vm, to, hold }: OrderedMigration): PlannedMigrationReport | null {
+    const heldMigration = this.#knowledge.held(vm);
+    if (heldMigration !== undefined) {
       // A plan must not cut over or cancel a migration that somebody else holds.
-      const mayBeOurs = hold !== undefined && held.to === to && held.isInherited;
+      const mayBeOurs = hold !== undefined && heldMigration.to === to && heldMigration.isInherited;
       return { type: mayBeOurs ? 'moving' : 'busy' };
     }
-    const entry = this.#known.entry(vm);
-    const guest = this.#known.guest(vm);
-    if (guest === undefined && entry?.owner === to) return moved(this.#known.difference(vm));
+    const entry = this.#knowledge.entry(vm);
+    const guest = this.#knowledge.guest(vm);
+    if (guest === undefined && entry?.owner === to)
+      return completedReport(this.#knowledge.difference(vm));
     if (guest === undefined || guest.migrationId === null) return null;
     return { type: entry?.migration?.to === to || entry?.owner === to ? 'moving' : 'busy' };
   }
 
-  #keep(move: OrderedMove, report: MoveReport): MoveReport {
-    this.#reports.set(keyOf(move), report);
+  #storeReport(
+    migration: OrderedMigration,
+    report: PlannedMigrationReport,
+  ): PlannedMigrationReport {
+    this.#reports.set(keyOf(migration), report);
     for (const [key, { type }] of this.#reports) {
       if (this.#reports.size <= REPORTS_MAX) break;
       if (type !== 'moving') this.#reports.delete(key);
@@ -213,17 +235,17 @@ export class Orders {
   }
 }
 
-function moved(problem: PlacementProblem | null): MoveReport {
+function completedReport(problem: PlacementProblem | null): PlannedMigrationReport {
   return problem === null ? { type: 'moved' } : { type: 'moved', problem };
 }
 
-export function untrusted(self: string): PlacementProblem {
+export function untrustedPeerProblem(self: string): PlacementProblem {
   const message = `"${self}" accepts no requests from other hosts while the cluster runs pbft`;
   const hint = `Run the plan through the agent of ${self}.`;
   return { code: 'ERR_DWCP_UNSUPPORTED', message, hint };
 }
 
-function destinationLost({ to }: OrderedMove): MoveReport {
+function destinationLostReport({ to }: OrderedMigration): PlannedMigrationReport {
   const message = `the destination "${to}" does not answer`;
   return {
     type: 'failed',

@@ -10,11 +10,11 @@ import { assert } from '../../../util/assert.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { type Cluster, hostOf, type Way } from '../cluster.ts';
+import { type Cluster, hostOf, type MigrationRoute } from '../cluster.ts';
 import { CHECK_RULE, checkRefusal } from '../host-rules.ts';
 import { type PlannedSteps, plan, type Step } from '../planning.ts';
 import { timetable } from '../schedule/timetable.ts';
-import { PASSING } from './plan-run.ts';
+import { TRANSIENT_ERROR_CODES } from './plan-run.ts';
 
 export type CheckReport =
   | {
@@ -27,10 +27,10 @@ export type CheckReport =
 
 export type ChecksInput =
   | { readonly type: 'begin' | 'timeout' }
-  | { readonly type: 'report'; readonly way: Way; readonly report: CheckReport };
+  | { readonly type: 'report'; readonly way: MigrationRoute; readonly report: CheckReport };
 
 export type ChecksEffect =
-  | { readonly type: 'check'; readonly way: Way }
+  | { readonly type: 'check'; readonly way: MigrationRoute }
   | { readonly type: 'propose'; readonly planned: PlannedSteps };
 
 type Phase = 'new' | 'checking' | 'ended';
@@ -38,7 +38,7 @@ type Phase = 'new' | 'checking' | 'ended';
 const TRANSITIONS: Transitions<Phase> = { new: ['checking'], checking: ['ended'], ended: [] };
 
 /** Each check starts a QEMU. More at once starve the agent of a small host, which costs an election. */
-export const CHECKS_AT_ONCE = 3;
+export const CONCURRENT_CHECKS_MAX = 3;
 
 export class PlanChecks {
   readonly #phases = new Phases<Phase>('the checks of a plan', TRANSITIONS, 'new');
@@ -66,7 +66,7 @@ export class PlanChecks {
     do {
       const checks = input.type === 'timeout' ? null : this.#nextChecks();
       if (checks !== null) return checks;
-    } while (this.#replans());
+    } while (this.#tryReplan());
     this.#phases.enter('ended');
     return [{ type: 'propose', planned: this.#result() }];
   }
@@ -74,66 +74,70 @@ export class PlanChecks {
   /** Null once every migration of the plan has its report. */
   #nextChecks(): readonly ChecksEffect[] | null {
     const open = this.#planned.steps.filter(
-      (way) => canCheck(this.#cluster, way) && !this.#reports.has(keyOf(way)),
+      (route) => canCheck(this.#cluster, route) && !this.#reports.has(keyOf(route)),
     );
     if (open.length === 0) return null;
-    const due = open.filter((way) => !this.#pending.has(keyOf(way)));
-    return due.slice(0, CHECKS_AT_ONCE - this.#pending.size).map(({ vm, from, to }) => {
+    const due = open.filter((route) => !this.#pending.has(keyOf(route)));
+    return due.slice(0, CONCURRENT_CHECKS_MAX - this.#pending.size).map(({ vm, from, to }) => {
       this.#pending.add(keyOf({ vm, from, to }));
       return { type: 'check', way: { vm, from, to } };
     });
   }
 
   /** Rules out the migrations that cannot be, and plans without them. False if there are none. */
-  #replans(): boolean {
+  #tryReplan(): boolean {
     const takenBytes = new Map<string, number>();
     let isChanged = false;
-    for (const way of this.#planned.steps) {
-      const reason = this.#whyNot(way, takenBytes);
+    for (const route of this.#planned.steps) {
+      const reason = this.#refusalReason(route, takenBytes);
       if (reason === null) continue;
-      const hosts = this.#refused.get(way.vm) ?? new Map<string, string>();
-      assert(!hosts.has(way.to), 'a plan avoids the hosts that were ruled out');
-      this.#refused.set(way.vm, hosts.set(way.to, reason));
+      const hosts = this.#refused.get(route.vm) ?? new Map<string, string>();
+      assert(!hosts.has(route.to), 'a plan avoids the hosts that were ruled out');
+      this.#refused.set(route.vm, hosts.set(route.to, reason));
       isChanged = true;
     }
     if (!isChanged) return false;
-    const planned = plan(this.#goal, this.#informed());
+    const planned = plan(this.#goal, this.#clusterWithCheckResults());
     assert(planned !== null, 'the subject of the goal is still known');
     this.#planned = planned;
     return true;
   }
 
   /** `takenBytes` has each host's disk space that earlier migrations of the plan take. */
-  #whyNot(way: Way, takenBytes: Map<string, number>): string | null {
-    const report = this.#reports.get(keyOf(way));
+  #refusalReason(route: MigrationRoute, takenBytes: Map<string, number>): string | null {
+    const report = this.#reports.get(keyOf(route));
     if (report === undefined) return null;
     if (report.type === 'refused') {
       const { message, hint } = report.problem;
-      if (this.#mayPass(way, report.problem)) return null;
+      if (this.#mayPass(route, report.problem)) return null;
       return hint === null ? message : `${message}. ${hint}`;
     }
-    const { neededBytes = 0, roomBytes = 0 } = report.space ?? {};
-    const taken = takenBytes.get(way.to) ?? 0;
-    if (neededBytes > 0 && taken > 0 && taken + neededBytes > roomBytes) {
-      const left = formatBytes(Math.max(0, roomBytes - taken));
-      return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${left}`;
+    const { neededBytes = 0, roomBytes: availableBytes = 0 } = report.space ?? {};
+    const reservedBytes = takenBytes.get(route.to) ?? 0;
+    if (neededBytes > 0 && reservedBytes > 0 && reservedBytes + neededBytes > availableBytes) {
+      const freeText = formatBytes(Math.max(0, availableBytes - reservedBytes));
+      return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeText}`;
     }
-    takenBytes.set(way.to, taken + neededBytes);
+    takenBytes.set(route.to, reservedBytes + neededBytes);
     return null;
   }
 
   /** Whether the migration may succeed although its check did not. */
-  #mayPass({ to }: Way, { code }: PlacementProblem): boolean {
-    const makesRoom = this.#planned.steps.some(({ from }) => from === to);
-    return PASSING.has(code) || code === 'ERR_DWCP_LIMIT' || (code === NO_ROOM && makesRoom);
+  #mayPass({ to }: MigrationRoute, { code }: PlacementProblem): boolean {
+    const freesCapacity = this.#planned.steps.some(({ from }) => from === to);
+    return (
+      TRANSIENT_ERROR_CODES.has(code) ||
+      code === 'ERR_DWCP_LIMIT' ||
+      (code === NO_CAPACITY_CODE && freesCapacity)
+    );
   }
 
   /** The cluster with what the checks have found. */
-  #informed(): Cluster {
+  #clusterWithCheckResults(): Cluster {
     const diskBytes = new Map<string, number>();
-    for (const way of this.#planned.steps) {
-      const report = this.#reports.get(keyOf(way));
-      if (report?.type === 'passed') diskBytes.set(way.vm, report.diskBytes);
+    for (const route of this.#planned.steps) {
+      const report = this.#reports.get(keyOf(route));
+      if (report?.type === 'passed') diskBytes.set(route.vm, report.diskBytes);
     }
     const hosts = this.#cluster.hosts.map((host) => ({
       ...host,
@@ -148,11 +152,11 @@ export class PlanChecks {
 
   #result(): PlannedSteps {
     const { steps, stays } = this.#planned;
-    const estimates = timetable(steps, this.#informed(), this.#goal);
-    const known = new Set([...steps, ...stays].map(({ vm }) => vm));
+    const estimates = timetable(steps, this.#clusterWithCheckResults(), this.#goal);
+    const plannedVms = new Set([...steps, ...stays].map(({ vm }) => vm));
     // Only an evacuation lists every VM that stays. Other plans just choose another VM, or none.
     const passedOver = [...this.#refused]
-      .filter(([vm]) => !known.has(vm))
+      .filter(([vm]) => !plannedVms.has(vm))
       .map(([vm, hosts]): StayingVm => {
         const refusals = [...hosts].map(([host, reason]) => ({ host, ...checkRefusal(reason) }));
         return { vm, refusals, conflict: [CHECK_RULE] };
@@ -168,23 +172,23 @@ export class PlanChecks {
     };
   }
 
-  #findings(way: Way): Pick<Step, 'problem' | 'warnings'> {
-    const report = this.#reports.get(keyOf(way));
+  #findings(route: MigrationRoute): Pick<Step, 'problem' | 'warnings'> {
+    const report = this.#reports.get(keyOf(route));
     if (report?.type === 'passed')
       return report.warnings?.length ? { warnings: report.warnings } : {};
-    if (!canCheck(this.#cluster, way)) return {};
+    if (!canCheck(this.#cluster, route)) return {};
     const { code = 'ERR_DWCP_TIMEOUT', message = 'there was no time' } = report?.problem ?? {};
-    const hint = `Check it with: dwcp migrate ${shellQuote(way.vm)} --to ${way.to} --check`;
+    const hint = `Check it with: dwcp migrate ${shellQuote(route.vm)} --to ${route.to} --check`;
     return { problem: { code, message: `the migration could not be checked: ${message}`, hint } };
   }
 }
 
-const NO_ROOM = 'ERR_DWCP_NO_ROOM';
+const NO_CAPACITY_CODE = 'ERR_DWCP_NO_ROOM';
 
-export function canCheck(cluster: Cluster, { vm, from }: Way): boolean {
+export function canCheck(cluster: Cluster, { vm, from }: MigrationRoute): boolean {
   return hostOf(cluster, from)?.vms.find(({ name }) => name === vm)?.canCheck === true;
 }
 
-function keyOf({ vm, from, to }: Way): string {
+function keyOf({ vm, from, to }: MigrationRoute): string {
   return JSON.stringify([vm, from, to]);
 }

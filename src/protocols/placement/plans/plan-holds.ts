@@ -8,14 +8,14 @@ import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../por
 export const HOLD_ORDERS = ['keep', 'cutover', 'cancel'] as const;
 export type HoldOrder = (typeof HOLD_ORDERS)[number];
 
-const AT_CUTOVER = 'The plan migrates this VM after its cutover, without a copy made earlier.';
+const DEFERRED_HINT = 'The plan migrates this VM after its cutover, without a copy made earlier.';
 
 export class PlanHolds {
   /** The migrations that have made their copy, and so leave their link to others. */
   readonly #idle = new Map<string, HeldMove>();
   readonly #released = new Set<string>();
 
-  reported(vm: string, hold: HeldMove): void {
+  onHoldReported(vm: string, hold: HeldMove): void {
     if (!this.#released.has(vm)) this.#idle.set(vm, hold);
   }
 
@@ -35,25 +35,25 @@ export class PlanHolds {
   }
 
   orderFor(vm: string, plan: Plan): { readonly hold?: HoldOrder } {
-    if (!holds(plan)) return {};
+    if (!isHoldPlan(plan)) return {};
     if (this.#released.has(vm)) return { hold: 'cutover' };
     return { hold: plan.state === 'stopping' ? 'cancel' : 'keep' };
   }
 }
 
-export function holds({ goal }: Plan): boolean {
+export function isHoldPlan({ goal }: Plan): boolean {
   return goal.hold === true || goal.cutoverAt !== undefined;
 }
 
 export function awaitsCutover(plan: Plan): boolean {
-  return holds(plan) && plan.state === 'running' && plan.isCutOver !== true;
+  return isHoldPlan(plan) && plan.state === 'running' && plan.isCutOver !== true;
 }
 
 /** The problem of a migration that cannot be held, and so waits for the plan's cutover. */
-export function deferred(message: string): PlacementProblem {
-  return { code: 'ERR_DWCP_UNSUPPORTED', message, hint: AT_CUTOVER };
+export function deferredProblem(message: string): PlacementProblem {
+  return { code: 'ERR_DWCP_UNSUPPORTED', message, hint: DEFERRED_HINT };
 }
 
 export function isDeferred({ problem }: PlannedMove): boolean {
-  return problem?.hint === AT_CUTOVER;
+  return problem?.hint === DEFERRED_HINT;
 }

@@ -7,19 +7,32 @@ import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../por
 import { assert } from '../../../util/assert.ts';
 import { isUnholdable } from '../../migration/unholdable.ts';
 import { Phases, type Transitions } from '../../phases.ts';
-import { type Cluster, heldBytes, hostOf, hostOfVm, openMoves, type Way } from '../cluster.ts';
+import {
+  type Cluster,
+  heldBytes,
+  hostOf,
+  hostOfVm,
+  type MigrationRoute,
+  openMigrations,
+} from '../cluster.ts';
 import { Demands } from '../schedule/demands.ts';
 import { Traffic } from '../schedule/traffic.ts';
-import { awaitsCutover, deferred, type HoldOrder, isDeferred, PlanHolds } from './plan-holds.ts';
+import {
+  awaitsCutover,
+  deferredProblem,
+  type HoldOrder,
+  isDeferred,
+  PlanHolds,
+} from './plan-holds.ts';
 import { isOpen, StepCheck } from './step-check.ts';
 
 export type PlanInput =
   | { readonly type: 'beat'; readonly nowUs: number; readonly cluster: Cluster }
   /** A source host's status report on a migration that this plan asked it to run. */
-  | { readonly type: 'report'; readonly vm: string; readonly report: MoveReport }
+  | { readonly type: 'report'; readonly vm: string; readonly report: PlannedMigrationReport }
   | { readonly type: 'stop' | 'cutover' };
 
-export type MoveReport =
+export type PlannedMigrationReport =
   | { readonly type: 'moving'; readonly hold?: HeldMove }
   /**
    * `problem` is set if the VM runs on its destination, but its memory differed from the source's.
@@ -33,7 +46,7 @@ export type MoveReport =
   | { readonly type: 'busy' }
   | { readonly type: 'failed'; readonly problem: PlacementProblem };
 
-export interface MoveOrder extends Way {
+export interface MigrationOrder extends MigrationRoute {
   readonly retries: number;
   /** Bytes per second; 0 is unlimited. */
   readonly maxBandwidth: number;
@@ -51,7 +64,7 @@ const PLAN_TRANSITIONS: Transitions<Plan['state']> = {
 };
 
 /** A waiting migration becomes `moved` directly if something else has migrated its VM. */
-const MOVE_TRANSITIONS: Transitions<PlannedMove['state']> = {
+const MIGRATION_TRANSITIONS: Transitions<PlannedMove['state']> = {
   waiting: ['moving', 'moved', 'failed', 'stopped'],
   moving: ['waiting', 'moved', 'failed'],
   moved: [],
@@ -74,23 +87,26 @@ const VERDICT_TIMEOUT_US = 15_000_000;
 const SETTLE_US = 2_000_000;
 const RETRIES_MAX = 3;
 /** Transient failures, after which the migration is retried. */
-export const PASSING: ReadonlySet<string> = new Set([
+export const TRANSIENT_ERROR_CODES: ReadonlySet<string> = new Set([
   'ERR_DWCP_PEER_UNREACHABLE',
   'ERR_DWCP_NO_QUORUM',
   'ERR_DWCP_TIMEOUT',
   'ERR_DWCP_MIGRATION_UNKNOWN', // the destination restarted before it had noted the move
 ]);
 /** The codes with which a destination fails its admission check. Another host may pass it. */
-const UNFIT: ReadonlySet<string> = new Set(['ERR_DWCP_INCOMPATIBLE', 'ERR_DWCP_NOT_MOUNTED']);
+const ADMISSION_ERROR_CODES: ReadonlySet<string> = new Set([
+  'ERR_DWCP_INCOMPATIBLE',
+  'ERR_DWCP_NOT_MOUNTED',
+]);
 
 export class PlanRun {
   /** For each VM, the hosts that have refused it since the plan began. */
-  readonly #unfit = new Map<string, readonly string[]>();
+  readonly #refusingHosts = new Map<string, readonly string[]>();
   #plan: Plan;
   #nowUs = 0;
   readonly #silentSinceUs = new Map<string, number>();
   /** The last tick at which a migration was running or was given another destination. */
-  #activeUs: number | null = null;
+  #lastActiveUs: number | null = null;
   readonly #retryAtUs = new Map<string, number>();
   readonly #holds = new PlanHolds();
   /** At the last tick, a migration was copying or only waiting for its turn. */
@@ -104,7 +120,7 @@ export class PlanRun {
   }
 
   static begin(plan: Plan, operator: string): PlanRun {
-    return new PlanRun(entering({ ...plan, operator }, 'running'));
+    return new PlanRun(withState({ ...plan, operator }, 'running'));
   }
 
   get plan(): Plan {
@@ -112,20 +128,24 @@ export class PlanRun {
   }
 
   /** The plan with the state of its held migrations, which is not stored. */
-  get shown(): Plan {
+  get displayedPlan(): Plan {
     const plan = this.#plan;
-    const moves = plan.moves.map((move) => {
-      const hold = move.state === 'moving' ? this.#holds.idle(move.vm) : undefined;
-      return hold === undefined ? move : { ...move, hold };
+    const migrations = plan.moves.map((migration) => {
+      const hold = migration.state === 'moving' ? this.#holds.idle(migration.vm) : undefined;
+      return hold === undefined ? migration : { ...migration, hold };
     });
-    return { ...plan, moves, ...(awaitsCutover(plan) && !this.#isCopying && { isHolding: true }) };
+    return {
+      ...plan,
+      moves: migrations,
+      ...(awaitsCutover(plan) && !this.#isCopying && { isHolding: true }),
+    };
   }
 
-  step(input: PlanInput): readonly MoveOrder[] {
-    const orders = input.type === 'beat' ? this.#beat(input.nowUs, input.cluster) : [];
-    if (input.type === 'report') this.#reported(input.vm, input.report);
+  step(input: PlanInput): readonly MigrationOrder[] {
+    const orders = input.type === 'beat' ? this.#onTick(input.nowUs, input.cluster) : [];
+    if (input.type === 'report') this.#onReport(input.vm, input.report);
     if (input.type === 'stop' && this.#plan.state === 'running') {
-      this.#plan = entering(this.#plan, 'stopping');
+      this.#plan = withState(this.#plan, 'stopping');
     }
     if (input.type === 'cutover' && awaitsCutover(this.#plan)) {
       this.#plan = { ...this.#plan, isCutOver: true };
@@ -134,56 +154,66 @@ export class PlanRun {
     return orders;
   }
 
-  #beat(nowUs: number, cluster: Cluster): readonly MoveOrder[] {
+  #onTick(nowUs: number, cluster: Cluster): readonly MigrationOrder[] {
     this.#nowUs = nowUs;
     const isActive =
-      this.#inState('moving').length > 0 || this.#plan.moves.some((move) => this.#isDeferred(move));
-    if (this.#activeUs === null || isActive) this.#activeUs = nowUs;
-    for (const move of this.#plan.moves.filter(isOpen)) this.#observe(move, cluster);
+      this.#migrationsInState('moving').length > 0 ||
+      this.#plan.moves.some((migration) => this.#isDeferred(migration));
+    if (this.#lastActiveUs === null || isActive) this.#lastActiveUs = nowUs;
+    for (const migration of this.#plan.moves.filter(isOpen)) this.#observe(migration, cluster);
     const demands = new Demands(cluster, this.#plan.goal.assumedBytesPerSec);
     const traffic = new Traffic(demands);
-    const begun = new Set([...this.#inState('moving'), ...this.#inState('moved')].map(keyOf));
+    const startedKeys = new Set(
+      [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(keyOf),
+    );
     // An interrupted post-copy may never end, although its destination already owns the VM.
-    const isOverdue = nowUs - this.#activeUs >= SOURCE_TIMEOUT_US;
-    const isOver = ({ vm, to }: Way): boolean => isOverdue && cluster.ownerOf?.(vm) === to;
-    const others = openMoves(cluster).filter((way) => !begun.has(keyOf(way)) && !isOver(way));
-    const running = this.#inState('moving').map((move) => ({ move, demand: demands.of(move) }));
-    const isIdle = ({ vm }: Way): boolean => this.#holds.idle(vm) !== undefined;
-    for (const way of others) if (heldBytes(cluster, way) === 0) traffic.add(demands.of(way));
-    for (const { move, demand } of running) if (!isIdle(move)) traffic.add(demand);
+    const isOverdue = nowUs - this.#lastActiveUs >= SOURCE_TIMEOUT_US;
+    const isOver = ({ vm, to }: MigrationRoute): boolean =>
+      isOverdue && cluster.ownerOf?.(vm) === to;
+    const others = openMigrations(cluster).filter(
+      (route) => !startedKeys.has(keyOf(route)) && !isOver(route),
+    );
+    const running = this.#migrationsInState('moving').map((migration) => ({
+      move: migration,
+      demand: demands.demandOf(migration),
+    }));
+    const isIdle = ({ vm }: MigrationRoute): boolean => this.#holds.idle(vm) !== undefined;
+    for (const route of others)
+      if (heldBytes(cluster, route) === 0) traffic.add(demands.demandOf(route));
+    for (const { move: migration, demand } of running) if (!isIdle(migration)) traffic.add(demand);
     const isCutOver = this.#plan.isCutOver === true && this.#plan.state === 'running';
     // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
-    for (const { move, demand } of isCutOver ? running : []) {
-      if (isIdle(move) && !traffic.admits(demand)) continue;
-      if (isIdle(move)) traffic.add(demand);
-      this.#holds.release(move.vm);
+    for (const { move: migration, demand } of isCutOver ? running : []) {
+      if (isIdle(migration) && !traffic.admits(demand)) continue;
+      if (isIdle(migration)) traffic.add(demand);
+      this.#holds.release(migration.vm);
     }
     let isQueued = false;
-    for (const move of this.#inState('waiting')) {
-      if (this.#isDeferred(move)) continue;
-      const demand = demands.of(move);
-      const mustWait = this.#mustWait(move) || others.some(({ vm }) => vm === move.vm);
-      if (mustWait || (!this.#isLost(move.to) && !traffic.admits(demand))) isQueued = true;
-      else if (this.#begins(move, cluster)) {
-        if (isCutOver) this.#holds.release(move.vm);
+    for (const migration of this.#migrationsInState('waiting')) {
+      if (this.#isDeferred(migration)) continue;
+      const demand = demands.demandOf(migration);
+      const mustWait = this.#mustWait(migration) || others.some(({ vm }) => vm === migration.vm);
+      if (mustWait || (!this.#isLost(migration.to) && !traffic.admits(demand))) isQueued = true;
+      else if (this.#tryBegin(migration, cluster)) {
+        if (isCutOver) this.#holds.release(migration.vm);
         traffic.add(demand);
-        running.push({ move, demand });
+        running.push({ move: migration, demand });
       }
     }
-    this.#isCopying = isQueued || running.some(({ move }) => !isIdle(move));
+    this.#isCopying = isQueued || running.some(({ move: migration }) => !isIdle(migration));
     return running
-      .filter(({ move }) => !this.#silentSinceUs.has(move.from))
-      .map(({ move, demand }) => {
-        const { vm, from, to, retries = 0 } = move;
-        const maxBandwidth = isIdle(move) ? 0 : traffic.limit(demand);
-        const isWithdrawn = this.#isLost(to) && !isIdle(move);
+      .filter(({ move: migration }) => !this.#silentSinceUs.has(migration.from))
+      .map(({ move: migration, demand }) => {
+        const { vm, from, to, retries = 0 } = migration;
+        const maxBandwidth = isIdle(migration) ? 0 : traffic.limit(demand);
+        const isWithdrawn = this.#isLost(to) && !isIdle(migration);
         const hold = this.#holds.orderFor(vm, this.#plan);
         return { vm, from, to, retries, maxBandwidth, isWithdrawn, ...hold };
       });
   }
 
-  #isDeferred(move: PlannedMove): boolean {
-    return awaitsCutover(this.#plan) && isDeferred(move);
+  #isDeferred(migration: PlannedMove): boolean {
+    return awaitsCutover(this.#plan) && isDeferred(migration);
   }
 
   /** Tracks unreachable hosts, and ends a migration whose source will never report. */
@@ -199,7 +229,7 @@ export class PlanRun {
       if (state === 'waiting') return this.#change(vm, { state: 'moved', to: host, problem: null });
       // Only the source knows whether the VM arrived unchanged, so it gets time to return.
       if (this.#silenceUs(from) < VERDICT_TIMEOUT_US) return;
-      return this.#change(vm, { state: 'moved', to: host, problem: unverified(vm, from) });
+      return this.#change(vm, { state: 'moved', to: host, problem: unverifiedProblem(vm, from) });
     }
     // A held migration outlasts its agent, so its source has until the cutover to return.
     const isHeld = awaitsCutover(this.#plan) && this.#holds.idle(vm) !== undefined;
@@ -220,17 +250,19 @@ export class PlanRun {
    * Starts the migration if it is legal now. Otherwise it waits while other migrations may still
    * make it legal, and then gets another destination or fails.
    */
-  #begins({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
+  #tryBegin({ vm, from, to }: PlannedMove, cluster: Cluster): boolean {
     if (awaitsCutover(this.#plan) && hostOf(cluster, from)?.canHold !== true) {
-      const problem = deferred(`"${from}" runs an older release, which cannot hold a migration`);
+      const problem = deferredProblem(
+        `"${from}" runs an older release, which cannot hold a migration`,
+      );
       this.#change(vm, { problem });
       return false;
     }
     const check = new StepCheck(this.#plan, cluster);
-    const unfit = this.#unfit.get(vm) ?? [];
-    const isStuck = this.#nowUs - (this.#activeUs ?? 0) >= SETTLE_US;
+    const unfit = this.#refusingHosts.get(vm) ?? [];
+    const isStuck = this.#nowUs - (this.#lastActiveUs ?? 0) >= SETTLE_US;
     if (unfit.includes(to)) {
-      const next = check.alternative(vm, unfit);
+      const next = check.alternativeHost(vm, unfit);
       // The source's last report may still show the VM in the migration that was refused.
       const isBusy = hostOfVm(cluster, vm)?.vms.some(({ name, held }) => name === vm && held);
       if (next === undefined && isBusy && !isStuck) return false;
@@ -242,16 +274,17 @@ export class PlanRun {
     }
     const refusal = check.refusal(vm, to);
     if (refusal === null) {
-      this.#activeUs = this.#nowUs;
+      this.#lastActiveUs = this.#nowUs;
       this.#change(vm, { state: 'moving', problem: null });
       return true;
     }
     if (!isStuck && !this.#isLost(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
-    const instead = this.#plan.goal.type === 'evacuate' ? check.alternative(vm, unfit) : undefined;
+    const instead =
+      this.#plan.goal.type === 'evacuate' ? check.alternativeHost(vm, unfit) : undefined;
     if (instead !== undefined) {
-      this.#activeUs = this.#nowUs;
+      this.#lastActiveUs = this.#nowUs;
       const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
       this.#change(vm, { to: instead, problem, estimate: undefined });
     } else if (isStuck && hostOfVm(cluster, vm) === undefined) {
@@ -260,10 +293,10 @@ export class PlanRun {
     return false;
   }
 
-  #reported(vm: string, report: MoveReport): void {
-    const move = this.#inState('moving').find((each) => each.vm === vm);
-    if (move === undefined) return;
-    if (report.type === 'moving') return report.hold && this.#holds.reported(vm, report.hold);
+  #onReport(vm: string, report: PlannedMigrationReport): void {
+    const migration = this.#migrationsInState('moving').find((each) => each.vm === vm);
+    if (migration === undefined) return;
+    if (report.type === 'moving') return report.hold && this.#holds.onHoldReported(vm, report.hold);
     const wasCancelled = this.#holds.orderFor(vm, this.#plan).hold === 'cancel';
     this.#holds.forget(vm);
     if (report.type === 'moved') {
@@ -271,20 +304,24 @@ export class PlanRun {
       return this.#change(vm, {
         state: 'moved',
         problem,
-        ...((warnings || move.warnings) && { warnings }),
+        ...((warnings || migration.warnings) && { warnings }),
       });
     }
     if (report.type === 'busy' || wasCancelled) return this.#change(vm, { state: 'waiting' });
     const { problem } = report;
-    const retries = (move.retries ?? 0) + 1;
+    const retries = (migration.retries ?? 0) + 1;
     if (isUnholdable(problem)) {
-      return this.#change(vm, { state: 'waiting', problem: deferred(problem.message), retries });
+      return this.#change(vm, {
+        state: 'waiting',
+        problem: deferredProblem(problem.message),
+        retries,
+      });
     }
-    if (UNFIT.has(problem.code) && this.#plan.goal.type === 'evacuate') {
-      this.#unfit.set(vm, [...(this.#unfit.get(vm) ?? []), move.to]);
+    if (ADMISSION_ERROR_CODES.has(problem.code) && this.#plan.goal.type === 'evacuate') {
+      this.#refusingHosts.set(vm, [...(this.#refusingHosts.get(vm) ?? []), migration.to]);
       return this.#change(vm, { state: 'waiting', problem, retries });
     }
-    const mayPass = PASSING.has(problem.code) && retries <= RETRIES_MAX;
+    const mayPass = TRANSIENT_ERROR_CODES.has(problem.code) && retries <= RETRIES_MAX;
     this.#retryAtUs.set(vm, this.#nowUs + retries * SETTLE_US);
     this.#change(
       vm,
@@ -300,8 +337,8 @@ export class PlanRun {
     return this.#silenceUs(destination) >= DESTINATION_TIMEOUT_US;
   }
 
-  #inState(wanted: PlannedMove['state']): readonly PlannedMove[] {
-    return this.#plan.moves.filter(({ state }) => state === wanted);
+  #migrationsInState(wantedState: PlannedMove['state']): readonly PlannedMove[] {
+    return this.#plan.moves.filter(({ state }) => state === wantedState);
   }
 
   #fail(vm: string, code: string, message: string): void {
@@ -310,16 +347,19 @@ export class PlanRun {
   }
 
   #change(vm: string, change: Partial<PlannedMove>): void {
-    const moves = this.#plan.moves.map((move) => (move.vm === vm ? changed(move, change) : move));
-    this.#plan = { ...this.#plan, moves };
+    const migrations = this.#plan.moves.map((migration) =>
+      migration.vm === vm ? withChange(migration, change) : migration,
+    );
+    this.#plan = { ...this.#plan, moves: migrations };
   }
 
   #settle(): void {
     if (this.#plan.state === 'stopping') {
-      for (const { vm } of this.#inState('waiting')) this.#change(vm, { state: 'stopped' });
+      for (const { vm } of this.#migrationsInState('waiting'))
+        this.#change(vm, { state: 'stopped' });
     }
     const isOver = this.#plan.state !== 'ended' && !this.#plan.moves.some(isOpen);
-    if (isOver) this.#plan = entering(this.#plan, 'ended');
+    if (isOver) this.#plan = withState(this.#plan, 'ended');
   }
 }
 
@@ -327,24 +367,24 @@ export class PlanRun {
  * Returns the plan in its new state, and asserts that the transition is allowed. The state is kept
  * in the plan object itself, because that object is what gets stored.
  */
-function entering(plan: Plan, state: Plan['state']): Plan {
+function withState(plan: Plan, state: Plan['state']): Plan {
   new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };
 }
 
-function unverified(vm: string, from: string): PlacementProblem {
+function unverifiedProblem(vm: string, from: string): PlacementProblem {
   const message = `"${from}" fell silent before it reported whether "${vm}" arrived unchanged`;
   const hint = `Once ${from} is back, see the result there with: dwcp migrations`;
   return { code: 'ERR_DWCP_OUTCOME_UNKNOWN', message, hint };
 }
 
-function changed(move: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
+function withChange(migration: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
   const { state } = change;
   if (state !== undefined)
-    new Phases('a planned migration', MOVE_TRANSITIONS, move.state).enter(state);
-  return { ...move, ...change };
+    new Phases('a planned migration', MIGRATION_TRANSITIONS, migration.state).enter(state);
+  return { ...migration, ...change };
 }
 
-function keyOf({ vm, from }: Way): string {
+function keyOf({ vm, from }: MigrationRoute): string {
   return `${from} ${vm}`;
 }

@@ -1,16 +1,16 @@
 /** Keeps track of this host's placement plans: those that are proposed, running or have ended. */
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { unknownVm } from '../../vms/errors.ts';
+import { unknownVmError } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, plan as planFor } from '../planning.ts';
-import type { Attempt, OrderedMove } from './orders.ts';
-import { holds } from './plan-holds.ts';
-import { type MoveReport, PlanRun } from './plan-run.ts';
+import type { Attempt, OrderedMigration } from './orders.ts';
+import { isHoldPlan } from './plan-holds.ts';
+import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';
 import { isOpen } from './step-check.ts';
 
 /** How long a proposed plan may wait before it is run. */
-const PROPOSAL_LASTS_US = 600_000_000;
+const PROPOSAL_TTL_US = 600_000_000;
 const PLANS_MAX = 64;
 
 interface Proposal {
@@ -20,7 +20,7 @@ interface Proposal {
 
 export interface PlanOrder {
   readonly from: string;
-  readonly move: OrderedMove;
+  readonly migration: OrderedMigration;
 }
 
 export class PlanTable {
@@ -32,8 +32,8 @@ export class PlanTable {
   }
 
   /** The plans as operators see them. */
-  shown(): readonly Plan[] {
-    return [...this.#runs.values()].map(({ shown }) => shown);
+  displayedPlans(): readonly Plan[] {
+    return [...this.#runs.values()].map(({ displayedPlan }) => displayedPlan);
   }
 
   get isRunning(): boolean {
@@ -45,19 +45,19 @@ export class PlanTable {
    */
   running(): readonly RunningPlan[] {
     const open = this.list().filter(({ state }) => state !== 'ended');
-    return open.map(({ id, goal, moves }) => {
+    return open.map(({ id, goal, moves: migrations }) => {
       const leaving = goal.type === 'evacuate' ? [goal.subject] : [];
-      return { id, leaving, into: [...new Set(moves.filter(isOpen).map(({ to }) => to))] };
+      return { id, leaving, into: [...new Set(migrations.filter(isOpen).map(({ to }) => to))] };
     });
   }
 
   /** The planned migrations that have not been ordered from their source yet. */
-  waitingMoves(): readonly MigrationFacts[] {
-    return this.list().flatMap(({ id: planId, operator, moves }) => {
-      const waiting = moves.filter(({ state }) => state === 'waiting');
+  waitingMigrations(): readonly MigrationFacts[] {
+    return this.list().flatMap(({ id: planId, operator, moves: migrations }) => {
+      const waiting = migrations.filter(({ state }) => state === 'waiting');
       return waiting.map(({ vm, from, to, memoryBytes, state }) => {
-        const way = { vm, from, to, memoryBytes, state };
-        return { ...way, migrationId: null, planId, operator, ageMs: 0, profile: null };
+        const route = { vm, from, to, memoryBytes, state };
+        return { ...route, migrationId: null, planId, operator, ageMs: 0, profile: null };
       });
     });
   }
@@ -71,7 +71,7 @@ export class PlanTable {
       ...rest,
       moves: steps.map((step) => ({ problem: null, ...step, state: 'waiting' })),
     };
-    this.#proposals.set(id, { plan, untilUs: nowUs + PROPOSAL_LASTS_US });
+    this.#proposals.set(id, { plan, untilUs: nowUs + PROPOSAL_TTL_US });
     trim(this.#proposals, () => true);
     return plan;
   }
@@ -90,7 +90,7 @@ export class PlanTable {
         ),
       );
     }
-    const clash = clashOf(proposal.plan.goal, cluster);
+    const clash = conflictingPlanError(proposal.plan.goal, cluster);
     if (clash !== null) return failed(clash);
     const run = PlanRun.begin(proposal.plan, operator);
     this.#runs.set(id, run);
@@ -121,24 +121,24 @@ export class PlanTable {
 
   cutover(id: string): Outcome<Plan> {
     const run = this.#runs.get(id);
-    if (run === undefined || !holds(run.plan) || run.plan.state !== 'running') {
+    if (run === undefined || !isHoldPlan(run.plan) || run.plan.state !== 'running') {
       const what = `cannot cut over plan ${id}: this agent is not running a held plan with that id`;
       const hint = 'See the plans of an agent with: dwcp plan list';
       return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint }));
     }
     run.step({ type: 'cutover' });
-    return succeeded(run.shown);
+    return succeeded(run.displayedPlan);
   }
 
   /** Cuts over the plans whose time has come. */
-  clockRead(wallMs: number): void {
+  onWallClock(wallMs: number): void {
     for (const run of this.#runs.values()) {
       if (wallMs >= (run.plan.goal.cutoverAt ?? Number.POSITIVE_INFINITY))
         run.step({ type: 'cutover' });
     }
   }
 
-  beat(nowUs: number, cluster: Cluster): readonly PlanOrder[] {
+  onTick(nowUs: number, cluster: Cluster): readonly PlanOrder[] {
     return [...this.#runs].flatMap(([planId, run]) => {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
@@ -147,25 +147,25 @@ export class PlanTable {
         const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? 0;
         return {
           from,
-          move: { ...order, planId, operator, maxDowntimeMs, ...(disks && { disks }) },
+          migration: { ...order, planId, operator, maxDowntimeMs, ...(disks && { disks }) },
         };
       });
     });
   }
 
-  report(from: string, { planId, vm, retries }: Attempt, report: MoveReport): void {
+  report(from: string, { planId, vm, retries }: Attempt, report: PlannedMigrationReport): void {
     const run = this.#runs.get(planId);
-    const move = run?.plan.moves.find((each) => each.vm === vm);
+    const migration = run?.plan.moves.find((each) => each.vm === vm);
     // Accept reports only from the migration's source, and only about the current attempt.
-    if (move?.from !== from || (move.retries ?? 0) !== retries) return;
+    if (migration?.from !== from || (migration.retries ?? 0) !== retries) return;
     run?.step({ type: 'report', vm, report });
   }
 }
 
 export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSteps> {
   const planned = planFor(goal, cluster);
-  if (planned === null) return failed(absent(goal, cluster));
-  const clash = clashOf(goal, cluster);
+  if (planned === null) return failed(unknownSubjectError(goal, cluster));
+  const clash = conflictingPlanError(goal, cluster);
   return clash === null ? succeeded(planned) : failed(clash);
 }
 
@@ -173,25 +173,28 @@ export function searchPlan(goal: PlanGoal, cluster: Cluster): Outcome<PlannedSte
  * Refuses to evacuate a host that another plan is evacuating or filling, since it might never
  * become empty.
  */
-function clashOf({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | null {
+function conflictingPlanError({ type, subject }: PlanGoal, { hosts }: Cluster): DwcpError | null {
   if (type !== 'evacuate') return null;
   for (const { name, plans } of hosts) {
     const other = plans.find(({ leaving, into }) => [...leaving, ...into].includes(subject));
     if (other === undefined) continue;
     const { id, leaving } = other;
-    const does = leaving.includes(subject)
+    const activityText = leaving.includes(subject)
       ? `is already evacuating "${subject}"`
       : `is migrating VMs from ${leaving.join(', ') || 'other hosts'} to "${subject}"`;
-    return new DwcpError('ERR_DWCP_PLACEMENT', `plan ${id} ${does}`, {
+    return new DwcpError('ERR_DWCP_PLACEMENT', `plan ${id} ${activityText}`, {
       hint: `Wait until it ends, or run on "${name}": dwcp plan stop ${id}`,
     });
   }
   return null;
 }
 
-function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
-  if (type === 'place') return unknownVm(subject, silent);
-  if (silent.includes(subject)) {
+function unknownSubjectError(
+  { type, subject }: PlanGoal,
+  { unresponsiveHosts }: Cluster,
+): DwcpError {
+  if (type === 'place') return unknownVmError(subject, unresponsiveHosts);
+  if (unresponsiveHosts.includes(subject)) {
     return new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',
       `cannot plan the migrations: host "${subject}" does not answer`,
@@ -205,10 +208,10 @@ function absent({ type, subject }: PlanGoal, { silent }: Cluster): DwcpError {
   });
 }
 
-/** Keeps the table within its limit by dropping the oldest entries that `mayGo` allows. */
-function trim<T>(table: Map<string, T>, mayGo: (entry: T) => boolean): void {
+/** Keeps the table within its limit by dropping the oldest entries that `isEvictable` allows. */
+function trim<T>(table: Map<string, T>, isEvictable: (entry: T) => boolean): void {
   for (const [id, entry] of table) {
     if (table.size <= PLANS_MAX) return;
-    if (mayGo(entry)) table.delete(id);
+    if (isEvictable(entry)) table.delete(id);
   }
 }

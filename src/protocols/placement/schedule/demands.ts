@@ -1,10 +1,10 @@
 /** A migration's demand on the network, from the hosts' measurements of its VM and its link. */
 import { NO_RULES, PRIORITY_WEIGHTS } from '../../../ports/placement.ts';
-import { evenly, moveMs } from '../../forecast/duration.ts';
+import { estimateMigrationMs, steadyDirtyModel } from '../../forecast/duration.ts';
 import type { GuestProfile } from '../../forecast/migration-meter.ts';
-import type { Cluster, HostFacts, LinkRate, Way } from '../cluster.ts';
+import type { Cluster, HostFacts, LinkRate, MigrationRoute } from '../cluster.ts';
 
-export interface Demand extends Way {
+export interface Demand extends MigrationRoute {
   readonly weight: number;
   /** Null if the link's rate is unknown. */
   readonly link: LinkRate | null;
@@ -22,7 +22,7 @@ export interface Demand extends Way {
 /**
  * The share of a host's uplink that migrations may use. The rest is left for the VMs' own traffic.
  */
-const UPLINK_SHARE = 0.9;
+const UPLINK_FRACTION = 0.9;
 const DOWNTIME_MS = 300;
 /**
  * The overhead assumed for a VM that has never migrated: starting the destination QEMU, plus about
@@ -42,14 +42,16 @@ export class Demands {
     this.#rules = rules;
     this.#hosts = new Map(hosts.map((host) => [host.name, host]));
     this.#assumedBytesPerSec = assumedBytesPerSec;
-    const oldestFirst = hosts.flatMap(({ moves }) => moves).sort((a, b) => b.ageMs - a.ageMs);
+    const oldestFirst = hosts
+      .flatMap(({ moves: migrations }) => migrations)
+      .sort((a, b) => b.ageMs - a.ageMs);
     for (const { vm, profile } of oldestFirst) if (profile) this.#profiles.set(vm, profile);
   }
 
-  of(way: Way): Demand {
-    const { vm, from, to } = way;
+  demandOf(route: MigrationRoute): Demand {
+    const { vm, from, to } = route;
     const { priority, maxDowntimeMs } = this.#rules.get(vm) ?? NO_RULES;
-    const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(way);
+    const { filledBytes, codecGain, dirtyBytesPerSec, hotBytes, fixedMs } = this.#profile(route);
     const diskBytes = this.#hosts.get(from)?.vms.find(({ name }) => name === vm)?.diskBytes ?? 0;
     const uplink = this.#hosts.get(from)?.uplinkBytesPerSec || Number.POSITIVE_INFINITY;
     return {
@@ -58,13 +60,13 @@ export class Demands {
       to,
       weight: PRIORITY_WEIGHTS[priority],
       link: this.#link(from, to),
-      uplinkBytesPerSec: uplink * UPLINK_SHARE,
+      uplinkBytesPerSec: uplink * UPLINK_FRACTION,
       floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
       durationMs: (bytesPerSec) => {
-        const copyingMs = moveMs({
+        const copyingMs = estimateMigrationMs({
           bytes: filledBytes + diskBytes,
           bytesPerSec: bytesPerSec * codecGain,
-          dirtied: evenly(dirtyBytesPerSec, hotBytes),
+          dirtiedBytesAfter: steadyDirtyModel(dirtyBytesPerSec, hotBytes),
           maxDowntimeMs: maxDowntimeMs ?? DOWNTIME_MS,
         });
         return copyingMs === null ? null : copyingMs + fixedMs;
@@ -73,19 +75,20 @@ export class Demands {
   }
 
   /** The host's limit on concurrent migrations, incoming and outgoing together. */
-  movesMax(host: string): number {
+  migrationsMax(host: string): number {
     return this.#hosts.get(host)?.movesMax || Number.POSITIVE_INFINITY;
   }
 
   #link(from: string, to: string): LinkRate | null {
-    const known = this.#hosts.get(from)?.links.find(({ peer }) => peer === to) ?? null;
+    const knownLink = this.#hosts.get(from)?.links.find(({ peer }) => peer === to) ?? null;
     const assumed = this.#assumedBytesPerSec;
-    const isMere = known === null || (known.basis === 'limit' && assumed < known.bytesPerSec);
-    if (assumed === 0 || !isMere) return known;
+    const isRateUnmeasured =
+      knownLink === null || (knownLink.basis === 'limit' && assumed < knownLink.bytesPerSec);
+    if (assumed === 0 || !isRateUnmeasured) return knownLink;
     return { peer: to, bytesPerSec: assumed, lowBytesPerSec: assumed, basis: 'assumed' };
   }
 
-  #profile({ vm, from, to }: Way): GuestProfile {
+  #profile({ vm, from, to }: MigrationRoute): GuestProfile {
     const host = this.#hosts.get(from);
     const facts = host?.vms.find(({ name }) => name === vm);
     const memoryBytes = facts?.memoryBytes ?? 0;
@@ -101,6 +104,6 @@ export class Demands {
 }
 
 /** The rate of a migration that has the network to itself; infinite if no rate is known. */
-export function aloneBytesPerSec({ link, uplinkBytesPerSec }: Demand): number {
+export function uncontendedBytesPerSec({ link, uplinkBytesPerSec }: Demand): number {
   return Math.min(link?.bytesPerSec ?? Number.POSITIVE_INFINITY, uplinkBytesPerSec);
 }

@@ -1,6 +1,6 @@
 /** Estimates when each migration of a plan will start and end, by simulating the scheduler. */
 import type { MoveEstimate, PlanGoal } from '../../../ports/placement.ts';
-import { type Cluster, heldBytes, openMoves, type Way } from '../cluster.ts';
+import { type Cluster, heldBytes, type MigrationRoute, openMigrations } from '../cluster.ts';
 import { type Demand, Demands } from './demands.ts';
 import { Traffic } from './traffic.ts';
 
@@ -13,7 +13,7 @@ interface Slot {
   startMs: number;
   endMs: number;
   /** The fraction of the migration that remains. */
-  left: number;
+  remainingFraction: number;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -23,30 +23,34 @@ const NEVER = Number.POSITIVE_INFINITY;
  * compete for bandwidth, and are assumed to have just started.
  */
 export function timetable(
-  ways: readonly Way[],
+  routes: readonly MigrationRoute[],
   cluster: Cluster,
   { withinMs, assumedBytesPerSec }: PlanGoal,
 ): readonly MoveEstimate[] {
   const demands = new Demands(cluster, assumedBytesPerSec);
-  const earlier = openMoves(cluster).filter((way) => heldBytes(cluster, way) === 0);
-  const all = [...earlier, ...ways].map((way) => demands.of(way));
-  const cautious = play(all.map(onSlowLink), demands);
-  const estimates = play(all, demands).map(({ demand, startMs, endMs }, at): MoveEstimate => {
-    const latestEndMs = Math.max(endMs, cautious[at]?.endMs ?? NEVER);
-    const hasUplink = Number.isFinite(demand.uplinkBytesPerSec);
-    return {
-      basis: demand.link?.basis ?? (hasUplink ? 'limit' : 'none'),
-      startMs: known(startMs),
-      endMs: known(endMs),
-      latestEndMs: known(latestEndMs),
-      lateMs: withinMs === undefined ? 0 : known(Math.max(0, latestEndMs - withinMs)),
-    };
-  });
+  const earlier = openMigrations(cluster).filter((route) => heldBytes(cluster, route) === 0);
+  const all = [...earlier, ...routes].map((route) => demands.demandOf(route));
+  const cautious = simulateSchedule(all.map(withLowLinkRate), demands);
+  const estimates = simulateSchedule(all, demands).map(
+    ({ demand, startMs, endMs }, at): MoveEstimate => {
+      const latestEndMs = Math.max(endMs, cautious[at]?.endMs ?? NEVER);
+      const hasUplink = Number.isFinite(demand.uplinkBytesPerSec);
+      return {
+        basis: demand.link?.basis ?? (hasUplink ? 'limit' : 'none'),
+        startMs: finiteMsOrNull(startMs),
+        endMs: finiteMsOrNull(endMs),
+        latestEndMs: finiteMsOrNull(latestEndMs),
+        lateMs: withinMs === undefined ? 0 : finiteMsOrNull(Math.max(0, latestEndMs - withinMs)),
+      };
+    },
+  );
   return estimates.slice(earlier.length);
 }
 
-function play(all: readonly Demand[], demands: Demands): readonly Slot[] {
-  const slots = all.map((demand): Slot => ({ demand, startMs: NEVER, endMs: NEVER, left: 1 }));
+function simulateSchedule(all: readonly Demand[], demands: Demands): readonly Slot[] {
+  const slots = all.map(
+    (demand): Slot => ({ demand, startMs: NEVER, endMs: NEVER, remainingFraction: 1 }),
+  );
   const traffic = new Traffic(demands);
   for (let nowMs = 0; ; ) {
     for (const slot of slots) {
@@ -56,12 +60,14 @@ function play(all: readonly Demand[], demands: Demands): readonly Slot[] {
     }
     const running = slots
       .filter(({ startMs, endMs }) => startMs !== NEVER && endMs === NEVER)
-      .map((slot) => ({ slot, wholeMs: wholeMs(slot.demand, traffic.rate(slot.demand)) }));
-    const stepMs = Math.min(...running.map(({ slot, wholeMs }) => slot.left * wholeMs));
+      .map((slot) => ({ slot, wholeMs: totalDurationMs(slot.demand, traffic.rate(slot.demand)) }));
+    const stepMs = Math.min(
+      ...running.map(({ slot, wholeMs }) => slot.remainingFraction * wholeMs),
+    );
     if (!Number.isFinite(stepMs)) return slots;
     nowMs += stepMs;
     for (const { slot, wholeMs } of running) {
-      if (slot.left * wholeMs > stepMs) slot.left -= stepMs / wholeMs;
+      if (slot.remainingFraction * wholeMs > stepMs) slot.remainingFraction -= stepMs / wholeMs;
       else {
         slot.endMs = nowMs;
         traffic.remove(slot.demand);
@@ -70,15 +76,15 @@ function play(all: readonly Demand[], demands: Demands): readonly Slot[] {
   }
 }
 
-function wholeMs(demand: Demand, bytesPerSec: number): number {
+function totalDurationMs(demand: Demand, bytesPerSec: number): number {
   return Number.isFinite(bytesPerSec) ? (demand.durationMs(bytesPerSec) ?? NEVER) : NEVER;
 }
 
-function onSlowLink(demand: Demand): Demand {
+function withLowLinkRate(demand: Demand): Demand {
   const { link } = demand;
   return { ...demand, link: link && { ...link, bytesPerSec: link.lowBytesPerSec } };
 }
 
-function known(ms: number): number | null {
+function finiteMsOrNull(ms: number): number | null {
   return Number.isFinite(ms) ? Math.ceil(ms) : null;
 }

@@ -5,8 +5,8 @@
  * Each link carries one migration at a time, because one migration's streams fill the link and a
  * second would only lengthen the rounds of both. All links of a source share its uplink.
  */
-import { aloneBytesPerSec, type Demand, type Demands } from './demands.ts';
-import { type Claim, fairShares, sum } from './fair-shares.ts';
+import { type Demand, type Demands, uncontendedBytesPerSec } from './demands.ts';
+import { fairShares, type ShareRequest, sum } from './fair-shares.ts';
 
 export class Traffic {
   readonly #demands: Demands;
@@ -26,18 +26,20 @@ export class Traffic {
 
   admits(demand: Demand): boolean {
     const { from, to, uplinkBytesPerSec } = demand;
-    const rivals = this.#from(from);
+    const rivals = this.#runningFrom(from);
     if (rivals.some((rival) => rival.to === to)) return false;
     if (this.#isBusy(from) || this.#isBusy(to)) return false;
     const isFilled = sum(rivals.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
-    const floors = [...rivals, demand].map((each) => claimOf(each).floor);
+    const floors = [...rivals, demand].map((each) => shareRequestOf(each).floor);
     return !isFilled && sum(floors) <= uplinkBytesPerSec;
   }
 
   /** The bytes per second that a running migration gets; infinite if no rate is known. */
   rate(demand: Demand): number {
-    const rivals = this.#from(demand.from);
-    return fairShares(demand.uplinkBytesPerSec, rivals.map(claimOf))[rivals.indexOf(demand)] ?? 0;
+    const rivals = this.#runningFrom(demand.from);
+    return (
+      fairShares(demand.uplinkBytesPerSec, rivals.map(shareRequestOf))[rivals.indexOf(demand)] ?? 0
+    );
   }
 
   /**
@@ -46,17 +48,17 @@ export class Traffic {
    */
   limit(demand: Demand): number {
     if (!Number.isFinite(demand.uplinkBytesPerSec)) return 0;
-    const used = sum(this.#from(demand.from).map((each) => this.rate(each)));
+    const used = sum(this.#runningFrom(demand.from).map((each) => this.rate(each)));
     return Math.max(1, Math.round((this.rate(demand) / used) * demand.uplinkBytesPerSec));
   }
 
-  #from(host: string): readonly Demand[] {
+  #runningFrom(host: string): readonly Demand[] {
     return this.#running.filter(({ from }) => from === host);
   }
 
   #isBusy(host: string): boolean {
-    const moves = this.#running.filter(({ from, to }) => from === host || to === host);
-    return moves.length >= this.#demands.movesMax(host);
+    const migrations = this.#running.filter(({ from, to }) => from === host || to === host);
+    return migrations.length >= this.#demands.migrationsMax(host);
   }
 }
 
@@ -70,8 +72,8 @@ const FLOOR_SHARE_MIN = 0.05;
  * A migration's weight, minimum rate and maximum rate for sharing the uplink. The minimum is capped
  * at the rate that the migration would get alone.
  */
-function claimOf(demand: Demand): Claim {
-  const cap = aloneBytesPerSec(demand);
+function shareRequestOf(demand: Demand): ShareRequest {
+  const cap = uncontendedBytesPerSec(demand);
   const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * FLOOR_SHARE_MIN));
   return { weight: demand.weight, floor, cap };
 }

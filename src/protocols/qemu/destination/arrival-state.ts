@@ -5,7 +5,7 @@
 import { Phases } from '../../phases.ts';
 import { execute } from '../../vmm/machine.ts';
 import { ReturnPath } from '../../vmm/return-path.ts';
-import { ANNOUNCE } from '../../vmm/settings.ts';
+import { ANNOUNCE_SELF_ARGUMENTS } from '../../vmm/settings.ts';
 import {
   type AnyArrivalEffect,
   ARRIVAL_TRANSITIONS,
@@ -15,7 +15,7 @@ import {
   type Failure,
 } from './arrival-types.ts';
 
-export const GONE = 'is gone';
+export const GONE_TEXT = 'is gone';
 
 export class ArrivalState {
   readonly options: ArrivalOptions;
@@ -23,16 +23,16 @@ export class ArrivalState {
   readonly returnPath: ReturnPath = new ReturnPath();
   /**
    * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
-   * path (`saidLoaded`), and by a QMP event (`isCompleted`).
+   * path (`hasReportedLoaded`), and by a QMP event (`isCompleted`).
    */
-  saidLoaded = false;
+  hasReportedLoaded = false;
   isCompleted = false;
   /**
    * The progress of the `load` request. It is `revoking` until the source can no longer write to
    * the RAM.
    */
   load: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
-  isResumeAsked = false;
+  isResumeRequested = false;
   /** How often `cont` may still be repeated for an image that is locked. */
   lockRetries = 0;
   /** The migration has failed at some point, even if the phase has moved on since. */
@@ -47,7 +47,7 @@ export class ArrivalState {
   /** QEMU died with its pages, and the source was asked for a new stream. */
   awaitsStartOver = false;
   /** Requests to end the migration that wait for a replacement QEMU to finish starting. */
-  readonly endings: Set<Ending> = new Set();
+  readonly pendingEndRequests: Set<Ending> = new Set();
   #effects: AnyArrivalEffect[] = [];
 
   constructor(options: ArrivalOptions) {
@@ -57,7 +57,7 @@ export class ArrivalState {
   }
 
   get isWhole(): boolean {
-    return this.saidLoaded && this.isCompleted;
+    return this.hasReportedLoaded && this.isCompleted;
   }
 
   get isOver(): boolean {
@@ -84,8 +84,8 @@ export class ArrivalState {
   }
 
   answerResume(failure: Failure | null): void {
-    if (!this.isResumeAsked) return;
-    this.isResumeAsked = false;
+    if (!this.isResumeRequested) return;
+    this.isResumeRequested = false;
     this.emit(
       { type: 'cancelTimer', tag: 'cont' },
       { type: 'cancelTimer', tag: 'lastChance' },
@@ -97,8 +97,8 @@ export class ArrivalState {
    * Tells the switches where the running VM is. Call it before any file is written, because the VM
    * gets no traffic until then, and a busy disk can take long.
    */
-  announce(): void {
-    this.emit(execute('announce', 'announce-self', ANNOUNCE));
+  announceOnNetwork(): void {
+    this.emit(execute('announce', 'announce-self', ANNOUNCE_SELF_ARGUMENTS));
   }
 
   /** Reports a failure, as the result of the pending `load` if there is one. */
@@ -113,7 +113,7 @@ export class ArrivalState {
    * freed here, unless QEMU is still loading from the stream (`stillLoads`).
    */
   giveUp(failure: Failure, stillLoads = false): void {
-    const isFinal = this.isResumeAsked && !stillLoads;
+    const isFinal = this.isResumeRequested && !stillLoads;
     this.phase.enter('failed');
     this.hasGivenUp = true;
     this.answerResume(failure);

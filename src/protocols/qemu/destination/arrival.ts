@@ -7,7 +7,7 @@ import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { execute, type Machine } from '../../vmm/machine.ts';
 import type { ReturnPathStep } from '../../vmm/return-path.ts';
-import { ArrivalState, GONE } from './arrival-state.ts';
+import { ArrivalState, GONE_TEXT } from './arrival-state.ts';
 import type {
   AnyArrivalEffect,
   ArrivalInput,
@@ -16,9 +16,9 @@ import type {
   Ending,
   Failure,
 } from './arrival-types.ts';
-import { brokeEarly, lastChancePassed, repeatIfCompleted } from './postcopy.ts';
-import { askToStartOver, mayReplace, reconnected, relaunched, replace } from './replacement.ts';
-import { askAgain, contAnswered, resume, sawResume, settled } from './resume.ts';
+import { onPostcopyFailure, onStartTimeout, repeatContIfCompleted } from './postcopy.ts';
+import { askToStartOver, mayReplace, onReconnected, onRelaunched, replace } from './replacement.ts';
+import { onCompletionRecorded, onContReply, onResumeEvent, resume, retryCont } from './resume.ts';
 
 export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
   readonly #state: ArrivalState;
@@ -32,58 +32,58 @@ export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
   }
 
   step(input: ArrivalInput): readonly AnyArrivalEffect[] {
-    take(this.#state, input);
+    handleInput(this.#state, input);
     return this.#state.takeEffects();
   }
 }
 
-function take(state: ArrivalState, input: ArrivalInput): void {
+function handleInput(state: ArrivalState, input: ArrivalInput): void {
   switch (input.type) {
     case 'load':
       state.load = 'revoking';
       return state.emit({ type: 'revoke' });
     case 'revoked':
-      return revoked(state, input.outcome);
+      return onWriteAccessRevoked(state, input.outcome);
     case 'resume':
       return resume(state);
     case 'settled':
-      return settled(state, input.outcome);
+      return onCompletionRecorded(state, input.outcome);
     case 'end':
       return end(state, input.how);
     case 'relaunched':
-      return relaunched(state, input.outcome, input.isRepeatable);
+      return onRelaunched(state, input.outcome, input.isRepeatable);
     case 'reconnected':
-      return reconnected(state, input.outcome);
+      return onReconnected(state, input.outcome);
   }
   if (state.isOver) return;
   switch (input.type) {
     case 'returned':
-      return returned(state, input.bytes);
+      return onReturnPathBytes(state, input.bytes);
     case 'streamEnded':
-      return streamEnded(state, input);
+      return onStreamEnded(state, input);
     case 'event':
-      return happened(state, input.event);
+      return onQmpEvent(state, input.event);
     case 'exited':
     case 'droppedStream':
-      return died(state, input);
+      return onQemuDied(state, input);
     case 'timer':
-      return input.tag === 'cont' ? askAgain(state) : lastChancePassed(state);
+      return input.tag === 'cont' ? retryCont(state) : onStartTimeout(state);
     case 'answer':
-      if (input.tag === 'cont') contAnswered(state, input.outcome);
-      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? GONE);
+      if (input.tag === 'cont') onContReply(state, input.outcome);
+      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? GONE_TEXT);
       if (input.tag === 'failureReason') fail(state, loadFailure(input.outcome));
   }
 }
 
-function revoked(state: ArrivalState, outcome: Outcome<unknown>): void {
+function onWriteAccessRevoked(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (state.load !== 'revoking') return;
   if (!outcome.ok) return fail(state, outcome.error);
-  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(GONE);
+  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(GONE_TEXT);
   state.load = 'waiting';
-  noteProgress(state);
+  advanceIfLoaded(state);
 }
 
-function returned(state: ArrivalState, bytes: Uint8Array): void {
+function onReturnPathBytes(state: ArrivalState, bytes: Uint8Array): void {
   let step: ReturnPathStep;
   try {
     step = state.returnPath.push(bytes);
@@ -93,11 +93,11 @@ function returned(state: ArrivalState, bytes: Uint8Array): void {
   }
   if (step.forward.byteLength > 0) state.emit({ type: 'sendReturn', bytes: step.forward });
   if (step.failure !== null) return fail(state, `ended with ${step.failure}`);
-  state.saidLoaded = step.loaded;
-  noteProgress(state);
+  state.hasReportedLoaded = step.loaded;
+  advanceIfLoaded(state);
 }
 
-function streamEnded(
+function onStreamEnded(
   state: ArrivalState,
   { event, isRepeatable }: ArrivalInput & { readonly type: 'streamEnded' },
 ): void {
@@ -107,17 +107,17 @@ function streamEnded(
   // closes its stream before its exit is noticed.
   if (state.options.isDirect && mayReplace(state, isRepeatable)) return replace(state);
   if (error !== null) return fail(state, `failed (${error.message})`);
-  if (!state.saidLoaded) fail(state, 'closed the stream before the VM was loaded');
+  if (!state.hasReportedLoaded) fail(state, 'closed the stream before the VM was loaded');
 }
 
-function happened(state: ArrivalState, { name, data }: QmpEvent): void {
-  if (name === 'RESUME') return sawResume(state);
+function onQmpEvent(state: ArrivalState, { name, data }: QmpEvent): void {
+  if (name === 'RESUME') return onResumeEvent(state);
   if (name !== 'MIGRATION') return;
   switch (data['status']) {
     case 'completed':
       state.isCompleted = true;
-      if (state.phase.is('resumingEarly')) repeatIfCompleted(state);
-      return noteProgress(state);
+      if (state.phase.is('resumingEarly')) repeatContIfCompleted(state);
+      return advanceIfLoaded(state);
     case 'postcopy-paused':
       return fail(state, 'lost the stream');
     case 'failed':
@@ -133,7 +133,7 @@ function loadFailure(answer: Outcome<unknown> | null): Failure {
   return `could not load the VM${typeof reason === 'string' ? ` (${reason})` : ''}`;
 }
 
-function noteProgress(state: ArrivalState): void {
+function advanceIfLoaded(state: ArrivalState): void {
   if (!state.isWhole) return;
   if (state.phase.is('receiving')) state.phase.enter('loaded');
   if (state.load !== 'waiting') return;
@@ -141,14 +141,15 @@ function noteProgress(state: ArrivalState): void {
   if (state.phase.is('postcopy')) state.close();
 }
 
-function died(
+function onQemuDied(
   state: ArrivalState,
   { type, isRepeatable, hasBegun }: ArrivalInput & { readonly type: 'exited' | 'droppedStream' },
 ): void {
   if (state.phase.is('replacing', 'killing', 'failed')) return;
   if (mayReplace(state, isRepeatable)) return hasBegun ? askToStartOver(state) : replace(state);
-  if (type === 'exited' && !state.phase.is('postcopy')) state.giveUp(state.earlyFailure ?? GONE);
-  else fail(state, GONE);
+  if (type === 'exited' && !state.phase.is('postcopy'))
+    state.giveUp(state.earlyFailure ?? GONE_TEXT);
+  else fail(state, GONE_TEXT);
 }
 
 /**
@@ -156,13 +157,13 @@ function died(
  * running even though the migration stream broke.
  */
 function fail(state: ArrivalState, failure: Failure): void {
-  if (state.phase.is('resumingEarly', 'killing')) brokeEarly(state, failure);
+  if (state.phase.is('resumingEarly', 'killing')) onPostcopyFailure(state, failure);
   else state.report(failure);
 }
 
-function end(state: ArrivalState, how: Ending): void {
-  if (how === 'arrivePaused') state.emit({ type: 'keepDigests' });
-  if (how === 'discard' && state.isLoadOpen) {
+function end(state: ArrivalState, ending: Ending): void {
+  if (ending === 'arrivePaused') state.emit({ type: 'keepDigests' });
+  if (ending === 'discard' && state.isLoadOpen) {
     state.answerLoad(
       new DwcpError(
         'ERR_DWCP_CANCELLED',
@@ -171,7 +172,7 @@ function end(state: ArrivalState, how: Ending): void {
       ),
     );
   }
-  if (state.isResumeAsked) {
+  if (state.isResumeRequested) {
     state.answerResume(
       new DwcpError(
         'ERR_DWCP_CLOSED',
@@ -184,6 +185,6 @@ function end(state: ArrivalState, how: Ending): void {
   }
   state.close();
   // Wait for a replacement QEMU that is still starting, or it would be left as an orphan.
-  if (state.phase.is('closing')) state.endings.add(how);
-  else state.emit({ type: 'finish', how });
+  if (state.phase.is('closing')) state.pendingEndRequests.add(ending);
+  else state.emit({ type: 'finish', how: ending });
 }

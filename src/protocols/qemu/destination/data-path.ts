@@ -9,7 +9,7 @@ export interface DataPathOptions {
 }
 
 /** What the launched QEMU can do. */
-export interface PathAbilities {
+export interface PathCapabilities {
   readonly hasSharedRam: boolean;
 }
 
@@ -23,12 +23,15 @@ export type DestinationPath =
  * Whether the source may also send QEMU's stream over a dedicated connection. In post-copy QEMU must
  * load each page itself, to know which it has. A source without a digest key is too old to do it.
  */
-export function takesConnection(path: DestinationPath, wishes: DataPathOptions): boolean {
-  return path.kind !== 'direct' && !wishes.mayPostcopy && wishes.hasDigestKey;
+export function acceptsDedicatedConnection(
+  path: DestinationPath,
+  dataPathOptions: DataPathOptions,
+): boolean {
+  return path.kind !== 'direct' && !dataPathOptions.mayPostcopy && dataPathOptions.hasDigestKey;
 }
 
 /** What is known of an incoming VM before its QEMU starts. */
-export interface EarlyFacts {
+export interface PrelaunchFacts {
   /** The source waits for `started`, and the RAM can be filled while QEMU starts. */
   readonly mayFillEarly: boolean;
   /** An earlier attempt's QEMU is still here, or disks are copied. Both need a QEMU at once. */
@@ -36,18 +39,23 @@ export interface EarlyFacts {
 }
 
 /** Whether pages are accepted on the direct path before the destination QEMU has started. */
-export function receivesEarly(wishes: DataPathOptions, facts: EarlyFacts): boolean {
+export function canReceiveBeforeLaunch(
+  dataPathOptions: DataPathOptions,
+  facts: PrelaunchFacts,
+): boolean {
   if (!facts.mayFillEarly || facts.needsQemu) return false;
-  return chooseDestinationPath(wishes, { hasSharedRam: true }).kind === 'direct';
+  return chooseDestinationPath(dataPathOptions, { hasSharedRam: true }).kind === 'direct';
 }
 
 export function chooseDestinationPath(
-  wishes: DataPathOptions,
-  abilities: PathAbilities,
+  dataPathOptions: DataPathOptions,
+  abilities: PathCapabilities,
 ): DestinationPath {
-  if (wishes.mayPostcopy) return { kind: 'stream', reason: "post-copy needs QEMU's own stream" };
-  if (wishes.isDirectOffered && abilities.hasSharedRam) return { kind: 'direct', reason: null };
-  const reason = wishes.isDirectOffered
+  if (dataPathOptions.mayPostcopy)
+    return { kind: 'stream', reason: "post-copy needs QEMU's own stream" };
+  if (dataPathOptions.isDirectOffered && abilities.hasSharedRam)
+    return { kind: 'direct', reason: null };
+  const reason = dataPathOptions.isDirectOffered
     ? 'its RAM is not in a shared file at the destination'
     : 'the source did not offer the direct path';
   return { kind: 'stream', reason };

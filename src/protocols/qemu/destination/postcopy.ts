@@ -10,11 +10,11 @@ import type { Failure } from './arrival-types.ts';
 /** How long QEMU gets, after the stream broke, to load device state that had already arrived. */
 const RUN_WITHIN_MS = 5_000;
 
-export function earlyContAnswered(state: ArrivalState): void {
-  if (state.earlyCont === 'repeated') return runsEarly(state);
+export function onEarlyContReply(state: ArrivalState): void {
+  if (state.earlyCont === 'repeated') return onRunningInPostcopy(state);
   state.earlyCont = 'answered';
-  passLoaded(state);
-  repeatIfCompleted(state);
+  forwardLoadedMessage(state);
+  repeatContIfCompleted(state);
 }
 
 /**
@@ -22,16 +22,16 @@ export function earlyContAnswered(state: ArrivalState): void {
  * downtime limit. The destination then adopts the source's paused run state and forgets the early
  * `cont`.
  */
-export function repeatIfCompleted(state: ArrivalState): void {
+export function repeatContIfCompleted(state: ArrivalState): void {
   if (!state.isCompleted || state.earlyCont !== 'answered') return;
   state.earlyCont = 'repeated';
   state.emit(execute('cont', 'cont'));
 }
 
-export function runsEarly(state: ArrivalState): void {
+export function onRunningInPostcopy(state: ArrivalState): void {
   state.phase.enter('postcopy');
-  passLoaded(state);
-  state.announce();
+  forwardLoadedMessage(state);
+  state.announceOnNetwork();
   state.emit({ type: 'settle' });
   if (state.isWhole && state.load === 'answered') state.close();
   else if (state.earlyFailure !== null) state.report(state.earlyFailure);
@@ -41,7 +41,7 @@ export function runsEarly(state: ArrivalState): void {
  * Handles a failure in post-copy after QEMU was told to run the VM. The VM may still start from
  * device state that has already arrived, so the report waits until that is known.
  */
-export function brokeEarly(state: ArrivalState, failure: Failure): void {
+export function onPostcopyFailure(state: ArrivalState, failure: Failure): void {
   if (state.earlyFailure !== null) return;
   state.earlyFailure = failure;
   state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: RUN_WITHIN_MS });
@@ -52,7 +52,7 @@ export function brokeEarly(state: ArrivalState, failure: Failure): void {
  * reporting the failure, because QEMU still remembers the `cont` command and could start the VM
  * later.
  */
-export function lastChancePassed(state: ArrivalState): void {
+export function onStartTimeout(state: ArrivalState): void {
   // Do not kill a QEMU that has already loaded all memory: it can run the VM without the stream.
   if (!state.phase.is('resumingEarly') || state.isCompleted) return;
   state.phase.enter('killing');
@@ -64,7 +64,7 @@ export function lastChancePassed(state: ArrivalState): void {
  * source QEMU. The VM can no longer return to its source, so the source QEMU may now finish its
  * migration.
  */
-export function passLoaded(state: ArrivalState): void {
-  const withheld = state.returnPath.letGo();
+export function forwardLoadedMessage(state: ArrivalState): void {
+  const withheld = state.returnPath.releaseLoadedMessage();
   if (withheld.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheld });
 }

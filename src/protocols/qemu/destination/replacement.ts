@@ -4,7 +4,7 @@
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { START_OVER } from '../../vmm/return-path.ts';
-import { type ArrivalState, GONE } from './arrival-state.ts';
+import { type ArrivalState, GONE_TEXT } from './arrival-state.ts';
 import type { Failure } from './arrival-types.ts';
 import { resume } from './resume.ts';
 
@@ -26,13 +26,13 @@ export function mayReplace(state: ArrivalState, isRepeatable: boolean): boolean 
 export function replace(state: ArrivalState): void {
   if (state.phase.is('replacing')) return;
   state.phase.enter('replacing');
-  relaunch(state, GONE);
+  relaunch(state, GONE_TEXT);
 }
 
 /** The source's new start brings a new QEMU, so none is started here. */
 export function askToStartOver(state: ArrivalState): void {
   // A source that has sent everything has paused the VM, and no longer starts over.
-  if (state.load !== 'unasked') return state.giveUp(GONE);
+  if (state.load !== 'unasked') return state.giveUp(GONE_TEXT);
   if (!state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER });
   state.awaitsStartOver = true;
 }
@@ -44,7 +44,7 @@ function relaunch(state: ArrivalState, lastFailure: Failure): void {
   state.emit({ type: 'relaunch' });
 }
 
-export function relaunched(
+export function onRelaunched(
   state: ArrivalState,
   outcome: Outcome<unknown>,
   isRepeatable: boolean,
@@ -52,17 +52,17 @@ export function relaunched(
   if (state.phase.is('closing')) return finishClosing(state);
   if (!outcome.ok) return tryAgain(state, outcome.error);
   // Device state that the source sent during the restart went to the dead QEMU and is lost.
-  if (!mayReplace(state, isRepeatable)) return state.giveUp(GONE);
-  state.returnPath.replaced();
+  if (!mayReplace(state, isRepeatable)) return state.giveUp(GONE_TEXT);
+  state.returnPath.onQemuReplaced();
   state.emit({ type: 'reconnect' });
 }
 
-export function reconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
+export function onReconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) return tryAgain(state, outcome.error);
   const isFirst = state.phase.is('starting');
   state.phase.enter('receiving');
-  state.emit(isFirst ? { type: 'reportStarted' } : { type: 'reportReplaced', failure: GONE });
-  if (state.isResumeAsked) resume(state);
+  state.emit(isFirst ? { type: 'reportStarted' } : { type: 'reportReplaced', failure: GONE_TEXT });
+  if (state.isResumeRequested) resume(state);
 }
 
 function tryAgain(state: ArrivalState, error: DwcpError): void {
@@ -74,5 +74,5 @@ function tryAgain(state: ArrivalState, error: DwcpError): void {
 function finishClosing(state: ArrivalState): void {
   state.phase.enter('closed');
   state.emit({ type: 'closeRam' });
-  for (const how of state.endings) state.emit({ type: 'finish', how });
+  for (const ending of state.pendingEndRequests) state.emit({ type: 'finish', how: ending });
 }

@@ -5,17 +5,17 @@
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
-import { type ArrivalState, GONE } from './arrival-state.ts';
-import { earlyContAnswered, passLoaded, runsEarly } from './postcopy.ts';
+import { type ArrivalState, GONE_TEXT } from './arrival-state.ts';
+import { forwardLoadedMessage, onEarlyContReply, onRunningInPostcopy } from './postcopy.ts';
 
-const ASK_AGAIN_MS = 1_000;
+const CONT_RETRY_MS = 1_000;
 const LOCK_RETRIES_MAX = 30;
 
 export function resume(state: ArrivalState): void {
-  state.isResumeAsked = true;
+  state.isResumeRequested = true;
   if (state.load === 'unasked') state.lockRetries = LOCK_RETRIES_MAX;
   if (state.hasGivenUp) {
-    state.answerResume(GONE);
+    state.answerResume(GONE_TEXT);
     return state.close();
   }
   // In post-copy this host can become the VM's owner while a crashed QEMU is being replaced. The
@@ -27,44 +27,44 @@ export function resume(state: ArrivalState): void {
   // Being asked to resume before being asked to finish loading means post-copy. The source QEMU
   // then waits for our QEMU's "VM loaded" message, even if it managed to finish by pre-copy. That
   // message has been held back so far, so forward it now.
-  if (state.phase.is('resuming') && state.load === 'unasked') passLoaded(state);
+  if (state.phase.is('resuming') && state.load === 'unasked') forwardLoadedMessage(state);
 }
 
-export function contAnswered(state: ArrivalState, outcome: Outcome<unknown>): void {
+export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!state.phase.is('resuming', 'resumingEarly')) return;
   if (!outcome.ok) {
-    if (isRefusal(outcome.error) && !awaitsLock(state, outcome.error))
+    if (isRefusal(outcome.error) && !shouldRetryForImageLock(state, outcome.error))
       return state.giveUp(outcome.error, !state.isWhole);
     // A timeout is not a refusal: a QEMU with slow disks may not answer for minutes.
-    const again = { type: 'setTimer', tag: 'cont', afterMs: ASK_AGAIN_MS } as const;
-    return state.emit(again, { type: 'checkAlive' });
+    const retryTimer = { type: 'setTimer', tag: 'cont', afterMs: CONT_RETRY_MS } as const;
+    return state.emit(retryTimer, { type: 'checkAlive' });
   }
-  if (state.phase.is('resuming')) return runs(state);
-  earlyContAnswered(state);
+  if (state.phase.is('resuming')) return onRunning(state);
+  onEarlyContReply(state);
 }
 
 /**
  * In post-copy the source QEMU is not frozen, so it takes its image locks back if its agent dies.
  * The next agent gives them up again.
  */
-function awaitsLock(state: ArrivalState, { message }: DwcpError): boolean {
+function shouldRetryForImageLock(state: ArrivalState, { message }: DwcpError): boolean {
   if (state.lockRetries === 0 || !/Failed to get .*lock/.test(message)) return false;
   state.lockRetries -= 1;
   return true;
 }
 
-export function askAgain(state: ArrivalState): void {
+export function retryCont(state: ArrivalState): void {
   if (state.phase.is('resuming', 'resumingEarly')) state.emit(execute('cont', 'cont'));
 }
 
 /** QEMU's RESUME event. It precedes the answer to `cont`, by a long time on a busy host. */
-export function sawResume(state: ArrivalState): void {
-  if (state.phase.is('resuming')) return runs(state);
-  if (state.phase.is('resumingEarly')) runsEarly(state);
+export function onResumeEvent(state: ArrivalState): void {
+  if (state.phase.is('resuming')) return onRunning(state);
+  if (state.phase.is('resumingEarly')) onRunningInPostcopy(state);
 }
 
-function runs(state: ArrivalState): void {
-  state.announce();
+function onRunning(state: ArrivalState): void {
+  state.announceOnNetwork();
   state.emit({ type: 'keepDigests' });
   state.close();
   state.emit({ type: 'settle' });
@@ -74,7 +74,7 @@ function runs(state: ArrivalState): void {
  * Called after the attempt to record in the run directory that the migration is over. Reports the
  * resume as successful even if the record failed, because the VM runs either way.
  */
-export function settled(state: ArrivalState, outcome: Outcome<unknown>): void {
+export function onCompletionRecorded(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
   state.answerResume(null);
 }

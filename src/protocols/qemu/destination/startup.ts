@@ -10,7 +10,7 @@ import {
   chooseDestinationPath,
   type DataPathOptions,
   type DestinationPath,
-  type PathAbilities,
+  type PathCapabilities,
 } from './data-path.ts';
 
 export type StartupPhase =
@@ -44,23 +44,23 @@ const TRANSITIONS: Transitions<StartupPhase> = {
 };
 
 export interface StartupOptions {
-  readonly wishes: DataPathOptions;
+  readonly dataPathOptions: DataPathOptions;
   /**
    * True if the QEMU process that this one replaces is still alive. Its RAM has been taken over for
    * the new process, if that was possible.
    */
-  readonly hasFormer: boolean;
+  readonly hasPreviousQemu: boolean;
   /** The data path, if it was already agreed with the source. */
   readonly agreedPath: DestinationPath | null;
   /** No QEMU was started on this RAM before. By default, an agreed path means that one was. */
   readonly isFirst?: boolean;
 }
 
-type Launched = PathAbilities & Pick<LaunchedQemu, 'streamPath'>;
+type LaunchResult = PathCapabilities & Pick<LaunchedQemu, 'streamPath'>;
 
 export type StartupInput =
   | { readonly type: 'start' }
-  | { readonly type: 'launched'; readonly outcome: Outcome<Launched> }
+  | { readonly type: 'launched'; readonly outcome: Outcome<LaunchResult> }
   /** The outcome of any effect other than `launch`. */
   | { readonly type: 'answer'; readonly outcome: Outcome<unknown> };
 
@@ -84,64 +84,65 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
 
   step(input: StartupInput): readonly StartupEffect[] {
     if (input.type === 'start') return this.#start();
-    if (this.#failure !== null) return this.#go('failed', { type: 'failed', error: this.#failure });
+    if (this.#failure !== null)
+      return this.#enterPhase('failed', { type: 'failed', error: this.#failure });
     if (input.type === 'answer') {
-      return input.outcome.ok ? this.#answered() : this.#refused(input.outcome.error);
+      return input.outcome.ok ? this.#onReply() : this.#onRefused(input.outcome.error);
     }
     const { outcome } = input;
-    return outcome.ok ? this.#launched(outcome.value) : this.#refused(outcome.error);
+    return outcome.ok ? this.#onLaunched(outcome.value) : this.#onRefused(outcome.error);
   }
 
   #start(): readonly StartupEffect[] {
-    const { hasFormer, agreedPath, isFirst = agreedPath === null } = this.#options;
-    if (hasFormer) return this.#go('clearing', { type: 'killFormer' });
-    if (!isFirst) return this.#go('clearing', { type: 'killAll' });
-    return this.#go('launching', { type: 'launch' });
+    const { hasPreviousQemu, agreedPath, isFirst = agreedPath === null } = this.#options;
+    if (hasPreviousQemu) return this.#enterPhase('clearing', { type: 'killFormer' });
+    if (!isFirst) return this.#enterPhase('clearing', { type: 'killAll' });
+    return this.#enterPhase('launching', { type: 'launch' });
   }
 
-  #launched(launched: Launched): readonly StartupEffect[] {
-    const { wishes, agreedPath } = this.#options;
-    const path = agreedPath ?? chooseDestinationPath(wishes, launched);
+  #onLaunched(launched: LaunchResult): readonly StartupEffect[] {
+    const { dataPathOptions, agreedPath } = this.#options;
+    const path = agreedPath ?? chooseDestinationPath(dataPathOptions, launched);
     if (path.kind === 'direct' && !launched.hasSharedRam) {
       const what =
         'the interrupted migration cannot continue: it was writing pages directly into the RAM of the destination QEMU, but that QEMU was restarted without shared memory (memory-backend-file with share=on)';
-      return this.#refused(
+      return this.#onRefused(
         new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
           hint: 'Check the log of the agent on the destination, then migrate again.',
         }),
       );
     }
     this.#qemu = { path, uri: `unix:${launched.streamPath}` };
-    const features = { isDirect: path.kind === 'direct', mayPostcopy: wishes.mayPostcopy };
-    return this.#go('configuring', { type: 'configure', features });
+    const features = { isDirect: path.kind === 'direct', mayPostcopy: dataPathOptions.mayPostcopy };
+    return this.#enterPhase('configuring', { type: 'configure', features });
   }
 
-  #answered(): readonly StartupEffect[] {
+  #onReply(): readonly StartupEffect[] {
     switch (this.#phase.current) {
       case 'clearing':
-        return this.#go('launching', { type: 'launch' });
+        return this.#enterPhase('launching', { type: 'launch' });
       case 'configuring':
         return this.#listen();
       case 'listeningToOutlive':
       case 'listening':
-        return this.#go('connectingNetworks', { type: 'connectNetworks' });
+        return this.#enterPhase('connectingNetworks', { type: 'connectNetworks' });
       default:
-        return this.#go('waiting', { type: 'waiting', path: this.#launchedQemu().path });
+        return this.#enterPhase('waiting', { type: 'waiting', path: this.#launchedQemu().path });
     }
   }
 
   #listen(): readonly StartupEffect[] {
     const { path, uri } = this.#launchedQemu();
-    const outlives = path.kind === 'direct' && this.#phase.is('configuring');
-    const args = outlives ? { uri, 'exit-on-error': false } : { uri };
+    const shouldOutliveAgent = path.kind === 'direct' && this.#phase.is('configuring');
+    const args = shouldOutliveAgent ? { uri, 'exit-on-error': false } : { uri };
     const effect = { type: 'execute', command: 'migrate-incoming', args } as const;
-    return this.#go(outlives ? 'listeningToOutlive' : 'listening', effect);
+    return this.#enterPhase(shouldOutliveAgent ? 'listeningToOutlive' : 'listening', effect);
   }
 
-  #refused(error: DwcpError): readonly StartupEffect[] {
+  #onRefused(error: DwcpError): readonly StartupEffect[] {
     if (this.#phase.is('listeningToOutlive')) return this.#listen();
     this.#failure = error;
-    return this.#go('cleaningUp', { type: 'killAll' });
+    return this.#enterPhase('cleaningUp', { type: 'killAll' });
   }
 
   #launchedQemu(): { readonly path: DestinationPath; readonly uri: string } {
@@ -149,7 +150,7 @@ export class Startup implements Machine<StartupInput, StartupEffect> {
     return this.#qemu;
   }
 
-  #go(next: StartupPhase, effect: StartupEffect): readonly StartupEffect[] {
+  #enterPhase(next: StartupPhase, effect: StartupEffect): readonly StartupEffect[] {
     this.#phase.enter(next);
     return [effect];
   }

@@ -1,5 +1,5 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
-import { askAll, command, type Dialogue } from '../../vmm/dialogue.ts';
+import { command, type Dialogue, runCommands } from '../../vmm/dialogue.ts';
 import { setCapabilities, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_LIMIT_MS } from '../../vmm/source/prepare.ts';
 
@@ -18,7 +18,7 @@ export interface CarriedBitmaps {
 const REST_BYTES = 2 ** 20;
 
 /** Reads the launch data, which may be a peer's, and skips what is malformed. */
-export function bitmapsIn(
+export function parseCarriedBitmaps(
   launch: Readonly<Record<string, unknown>> = {},
 ): readonly CarriedBitmaps[] {
   const { bitmaps } = launch;
@@ -28,20 +28,20 @@ export function bitmapsIn(
 
 /** Follows `prepareStream` or `prepareDirect`. */
 export function* carryBitmaps(
-  carried: readonly CarriedBitmaps[],
+  carriedBitmaps: readonly CarriedBitmaps[],
   isDirect: boolean,
 ): Dialogue<void> {
-  if (carried.length === 0) return;
-  const mapping = carried.map(({ node, alias, names }) => {
+  if (carriedBitmaps.length === 0) return;
+  const mapping = carriedBitmaps.map(({ node, alias, names }) => {
     return { 'node-name': node, alias, bitmaps: names.map((name) => ({ name, alias: name })) };
   });
   // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
   // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
-  const thresholdBytes = carried.reduce((sum, { bits }) => sum + bits, REST_BYTES);
+  const thresholdBytes = carriedBitmaps.reduce((sum, { bits }) => sum + bits, REST_BYTES);
   const threshold = isDirect
     ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
     : { 'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_LIMIT_MS) };
-  yield* askAll(
+  yield* runCommands(
     setCapabilities({ 'dirty-bitmaps': true }),
     command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...threshold }),
   );

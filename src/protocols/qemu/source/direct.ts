@@ -18,13 +18,13 @@ import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machin
 import { setCapabilities } from '../../vmm/settings.ts';
 import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
-  causeWhileMigrating,
-  endedEarly,
-  granted,
   migrationStatus,
-  refused,
+  pauseCauseWhileMigrating,
+  qemuMigrationFailedError,
+  requestFailed,
+  requestSucceeded,
   type SourceEffect,
-  stillRuns,
+  vmStillRunningError,
 } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 import {
@@ -39,7 +39,10 @@ const WATCH_EVERY_MS = 5_000;
 /**
  * Makes QEMU skip the shared RAM. Set as late as possible, because a `savevm` would skip it too.
  */
-const LEAVE_RAM_OUT = setCapabilities({ 'x-ignore-shared': true, 'pause-before-switchover': true });
+const IGNORE_SHARED_RAM = setCapabilities({
+  'x-ignore-shared': true,
+  'pause-before-switchover': true,
+});
 
 /**
  * The phases of the switchover. A request that a phase waits for is tagged with that phase's name.
@@ -65,19 +68,19 @@ type Phase =
   | 'failed'
   | 'closed';
 
-const ENDS = ['failed', 'closed'] as const;
+const FINAL_PHASES = ['failed', 'closed'] as const;
 const TRANSITIONS: Transitions<Phase> = {
   copying: ['checking', 'closed'],
-  checking: ['notingCause', 'leavingRamOut', ...ENDS],
-  notingCause: ['leavingRamOut', ...ENDS],
-  leavingRamOut: ['pausing', ...ENDS],
-  pausing: ['checkingNesting', 'lastRound', ...ENDS],
-  checkingNesting: ['lastRound', ...ENDS],
-  lastRound: ['continuing', 'sendingDevices', ...ENDS],
-  continuing: ['sendingDevices', ...ENDS],
+  checking: ['notingCause', 'leavingRamOut', ...FINAL_PHASES],
+  notingCause: ['leavingRamOut', ...FINAL_PHASES],
+  leavingRamOut: ['pausing', ...FINAL_PHASES],
+  pausing: ['checkingNesting', 'lastRound', ...FINAL_PHASES],
+  checkingNesting: ['lastRound', ...FINAL_PHASES],
+  lastRound: ['continuing', 'sendingDevices', ...FINAL_PHASES],
+  continuing: ['sendingDevices', ...FINAL_PHASES],
   sendingDevices: ['confirming', 'closed'],
-  confirming: ['freezing', ...ENDS],
-  freezing: ['frozen', ...ENDS],
+  confirming: ['freezing', ...FINAL_PHASES],
+  freezing: ['frozen', ...FINAL_PHASES],
   frozen: ['closed'],
   failed: ['closed'],
   closed: [],
@@ -102,8 +105,8 @@ export type DirectEffect =
 
 type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
 
-const WATCH = { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS } as const;
-const UNWATCH = { type: 'cancelTimer', tag: 'watch' } as const;
+const SET_WATCH_TIMER = { type: 'setTimer', tag: 'watch', afterMs: WATCH_EVERY_MS } as const;
+const CANCEL_WATCH_TIMER = { type: 'cancelTimer', tag: 'watch' } as const;
 
 export interface DirectOptions {
   /** Where QEMU writes the device state. */
@@ -125,13 +128,13 @@ export class DirectSource {
    * The outcome of a check that runs concurrently with a phase to save downtime. Null while it is
    * pending.
    */
-  #sideCheck: Outcome<unknown> | null = succeeded(undefined);
+  #concurrentCheck: Outcome<unknown> | null = succeeded(undefined);
   /**
    * The current phase is done, and the next one waits only for the concurrent check in
    * `#sideCheck`.
    */
-  #awaitsSideCheck = false;
-  #endedAs = '';
+  #awaitsConcurrentCheck = false;
+  #finalStatus = '';
 
   constructor(vm: string, isPausedByOperator: boolean, options: DirectOptions) {
     this.#vm = vm;
@@ -147,34 +150,37 @@ export class DirectSource {
       case 'throttle':
         return this.#throttle.set(input.percent);
       case 'stopAndCopy':
-        return [...this.#ask('checking', 'query-status'), this.#checkBeside('checkUnchanged')];
+        return [
+          ...this.#sendCommand('checking', 'query-status'),
+          this.#startConcurrentCheck('checkUnchanged'),
+        ];
       case 'fence':
-        return [...this.#ask('confirming', 'query-status'), ...this.#checkAtFence()];
+        return [...this.#sendCommand('confirming', 'query-status'), ...this.#checkAtFreeze()];
       case 'answer':
-        return this.#answered(input.tag, input.outcome);
+        return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'renewal') return this.#throttle.renew();
         // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
         // command that times out reveals the hang.
-        return [WATCH, execute('watch', 'query-status')];
+        return [SET_WATCH_TIMER, execute('watch', 'query-status')];
       case 'event':
-        return this.#happened(input.event);
+        return this.#onQmpEvent(input.event);
       case 'carrierFailed':
         return this.#interrupt(input.error);
       case 'exited':
         return [];
       case 'close':
         this.#phases.enter('closed');
-        return [UNWATCH, ...this.#throttle.lift()];
+        return [CANCEL_WATCH_TIMER, ...this.#throttle.lift()];
       default:
         return unreachable(input);
     }
   }
 
-  #answered(tag: DirectTag, outcome: Outcome<unknown>): Effects {
+  #onReply(tag: DirectTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
       case 'throttle':
-        return this.#throttle.answered(outcome);
+        return this.#throttle.onReply(outcome);
       case 'renewal':
         return [];
       case 'migrate':
@@ -182,10 +188,10 @@ export class DirectSource {
       case 'watch':
         return outcome.ok || !this.#isPausing ? [] : this.#fail(outcome.error);
       case 'whyEnded':
-        return this.#interrupt(endedEarly(this.#endedAs, outcome));
+        return this.#interrupt(qemuMigrationFailedError(this.#finalStatus, outcome));
       case 'sideCheck':
-        this.#sideCheck = outcome;
-        return this.#awaitsSideCheck ? this.#afterSideCheck() : [];
+        this.#concurrentCheck = outcome;
+        return this.#awaitsConcurrentCheck ? this.#afterConcurrentCheck() : [];
       default:
         if (!this.#phases.is(tag)) return [];
         return outcome.ok ? this.#advance(outcome.value) : this.#fail(outcome.error);
@@ -197,14 +203,14 @@ export class DirectSource {
       case 'checking': {
         const refusal = refusalOfRunState(this.#vm, statusOf(answer));
         if (refusal !== null) return this.#fail(refusal);
-        if (isPausedByMigration(statusOf(answer))) return this.#afterSideCheck();
+        if (isPausedByMigration(statusOf(answer))) return this.#afterConcurrentCheck();
         this.#isPausedByOperator = !isLive(statusOf(answer));
         this.#phases.enter('notingCause');
         return [
           {
             type: 'note',
             tag: 'notingCause',
-            cause: causeWhileMigrating(this.#isPausedByOperator),
+            cause: pauseCauseWhileMigrating(this.#isPausedByOperator),
           },
         ];
       }
@@ -217,64 +223,74 @@ export class DirectSource {
       }
       case 'lastRound':
         this.#lastRound = answer as RoundReport;
-        return this.#afterSideCheck();
+        return this.#afterConcurrentCheck();
       case 'continuing':
         // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
         // disks, so they cannot change after this check.
-        return [this.#checkBeside('checkUnchanged'), ...this.#copied()];
+        return [this.#startConcurrentCheck('checkUnchanged'), ...this.#onCopied()];
       case 'confirming':
-        return mayBeRunning(answer) ? this.#fail(stillRuns(this.#vm)) : this.#afterSideCheck();
+        return mayBeRunning(answer)
+          ? this.#fail(vmStillRunningError(this.#vm))
+          : this.#afterConcurrentCheck();
       case 'freezing':
         this.#phases.enter('frozen');
-        return [granted('fence')];
+        return [requestSucceeded('fence')];
       default:
-        return this.#afterSideCheck();
+        return this.#afterConcurrentCheck();
     }
   }
 
   #beginLastRound(): Effects {
     this.#phases.enter('lastRound');
-    return [this.#checkBeside('checkRamLeftOut'), { type: 'lastRound', tag: 'lastRound' }];
+    return [this.#startConcurrentCheck('checkRamLeftOut'), { type: 'lastRound', tag: 'lastRound' }];
   }
 
-  #afterSideCheck(): Effects {
-    const check = this.#sideCheck;
-    this.#awaitsSideCheck = check === null;
+  #afterConcurrentCheck(): Effects {
+    const check = this.#concurrentCheck;
+    this.#awaitsConcurrentCheck = check === null;
     if (check === null) return [];
     if (!check.ok) return this.#fail(check.error);
     if (this.#phases.is('checking', 'notingCause')) {
-      return [WATCH, ...this.#ask('leavingRamOut', LEAVE_RAM_OUT.command, LEAVE_RAM_OUT.args)];
+      return [
+        SET_WATCH_TIMER,
+        ...this.#sendCommand('leavingRamOut', IGNORE_SHARED_RAM.command, IGNORE_SHARED_RAM.args),
+      ];
     }
     if (this.#phases.is('lastRound')) {
-      if (this.#options.hasDisks) return this.#copied();
-      return this.#ask('continuing', 'migrate-continue', { state: 'pre-switchover' });
+      if (this.#options.hasDisks) return this.#onCopied();
+      return this.#sendCommand('continuing', 'migrate-continue', { state: 'pre-switchover' });
     }
     this.#phases.enter('freezing');
     return [{ type: 'freeze', tag: 'freezing' }];
   }
 
-  #copied(): Effects {
+  #onCopied(): Effects {
     this.#phases.enter('sendingDevices');
-    return [granted('stopAndCopy', { ...this.#lastRound, staysPaused: this.#isPausedByOperator })];
+    return [
+      requestSucceeded('stopAndCopy', {
+        ...this.#lastRound,
+        staysPaused: this.#isPausedByOperator,
+      }),
+    ];
   }
 
   /** With copied disks, the fence is the first sign here that QEMU has inactivated them. */
-  #checkAtFence(): Effects {
-    return this.#options.hasDisks ? [this.#checkBeside('checkUnchanged')] : [];
+  #checkAtFreeze(): Effects {
+    return this.#options.hasDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
   }
 
-  #happened(event: QmpEvent): Effects {
-    if (event.name === 'RESUME') return this.#resumed();
+  #onQmpEvent(event: QmpEvent): Effects {
+    if (event.name === 'RESUME') return this.#onResumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
       const next = this.#options.mayNest
-        ? this.#ask('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
+        ? this.#sendCommand('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
         : this.#beginLastRound();
       // The throttle stays until now, or the VM would dirty more than the last round may carry.
-      return [UNWATCH, ...this.#throttle.lift(), ...next];
+      return [CANCEL_WATCH_TIMER, ...this.#throttle.lift(), ...next];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
-    this.#endedAs = status;
+    this.#finalStatus = status;
     return [execute('whyEnded', 'query-migrate')];
   }
 
@@ -282,21 +298,23 @@ export class DirectSource {
    * Fails the switchover if the VM resumed after its final copy, which makes the destination's copy
    * stale. QEMU resumes a VM by itself when its migration fails.
    */
-  #resumed(): Effects {
-    if (this.#phases.is('confirming', 'freezing')) return this.#fail(stillRuns(this.#vm));
-    return this.#phases.is('frozen') ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
+  #onResumed(): Effects {
+    if (this.#phases.is('confirming', 'freezing')) return this.#fail(vmStillRunningError(this.#vm));
+    return this.#phases.is('frozen')
+      ? [{ type: 'fail', error: vmStillRunningError(this.#vm) }]
+      : [];
   }
 
   get #isPausing(): boolean {
     return this.#phases.is('leavingRamOut', 'pausing');
   }
 
-  #checkBeside(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
-    this.#sideCheck = null;
+  #startConcurrentCheck(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
+    this.#concurrentCheck = null;
     return { type, tag: 'sideCheck' };
   }
 
-  #ask(phase: Phase, command: string, args: QmpArguments = {}): Effects {
+  #sendCommand(phase: Phase, command: string, args: QmpArguments = {}): Effects {
     this.#phases.enter(phase);
     return [execute(phase, command, args)];
   }
@@ -313,7 +331,7 @@ export class DirectSource {
   #fail(error: DwcpError): Effects {
     const request = this.#phases.is('confirming', 'freezing') ? 'fence' : 'stopAndCopy';
     this.#phases.enter('failed');
-    this.#awaitsSideCheck = false;
-    return [UNWATCH, refused(request, error)];
+    this.#awaitsConcurrentCheck = false;
+    return [CANCEL_WATCH_TIMER, requestFailed(request, error)];
   }
 }

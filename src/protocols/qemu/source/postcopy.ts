@@ -2,7 +2,7 @@
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect } from '../../vmm/machine.ts';
-import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { migrationInfo } from '../../vmm/status.ts';
 
 const RETRY_MS = 1_000;
@@ -29,30 +29,30 @@ export class SourcePostcopy {
 
   start(): Effects {
     this.#phases.enter('starting');
-    return this.ask();
+    return this.requestSwitch();
   }
 
   /**
    * Tells QEMU to switch to post-copy. The command is idempotent, so it is safe to repeat after a
    * timeout.
    */
-  ask(): Effects {
+  requestSwitch(): Effects {
     return this.isUnderWay ? [execute('startPostcopy', 'migrate-start-postcopy')] : [];
   }
 
-  answered(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
+  onReply(tag: PostcopyTag, outcome: Outcome<unknown>): Effects {
     if (!this.isUnderWay) return [];
     if (!outcome.ok) return isRefusal(outcome.error) ? this.fail(outcome.error) : this.#retry();
-    if (tag === 'postcopyStatus') return this.statusChanged(migrationInfo(outcome.value).status);
+    if (tag === 'postcopyStatus') return this.onStatusChanged(migrationInfo(outcome.value).status);
     this.#phases.enter('serving');
     // QEMU may have finished the migration before it was asked, and then sends no further event.
     return [execute('postcopyStatus', 'query-migrate')];
   }
 
-  statusChanged(status: string): Effects {
+  onStatusChanged(status: string): Effects {
     if (status === 'completed') {
       this.#phases.enter('left');
-      return [granted('postcopy')];
+      return [requestSucceeded('postcopy')];
     }
     if (status !== 'postcopy-paused' && status !== 'failed') return [];
     const what = `the post-copy migration broke off before all memory was sent: the stream to the destination QEMU is gone (QEMU reports "${status}")`;
@@ -66,7 +66,7 @@ export class SourcePostcopy {
   fail(error: DwcpError): Effects {
     if (!this.isUnderWay) return [];
     this.#phases.enter('broken');
-    return [refused('postcopy', error)];
+    return [requestFailed('postcopy', error)];
   }
 
   /**

@@ -8,7 +8,7 @@ import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
-import { isOver, isPausedByUs, migrationInfo, statusOf } from '../../vmm/status.ts';
+import { isMigrationOver, isPausedByUs, migrationInfo, statusOf } from '../../vmm/status.ts';
 
 const POLL_MS = 10;
 /** A migration that has not ended after this many polls is cancelled again. */
@@ -35,11 +35,11 @@ type Phase =
   /** The process has exited, or this agent no longer manages it. */
   | 'gone';
 
-const AT_REST = ['settled', 'unsettled', 'outgoing', 'querying', 'gone'] as const;
+const IDLE_PHASES = ['settled', 'unsettled', 'outgoing', 'querying', 'gone'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  settled: AT_REST,
-  unsettled: AT_REST,
-  outgoing: AT_REST,
+  settled: IDLE_PHASES,
+  unsettled: IDLE_PHASES,
+  outgoing: IDLE_PHASES,
   querying: ['cancelling', 'waiting', 'deciding', 'unsettled', 'gone'],
   cancelling: ['waiting', 'unsettled', 'gone'],
   waiting: ['querying', 'gone'],
@@ -89,7 +89,7 @@ export class RunState {
   #polls = 0;
   #isKilled = false;
   /** Why the phase is `gone`. */
-  #end: DwcpError | null = null;
+  #goneReason: DwcpError | null = null;
 
   constructor(vm: string, cause: PauseCause) {
     this.#vm = vm;
@@ -111,13 +111,13 @@ export class RunState {
       case 'reclaim':
         return this.#reclaim(input.cause);
       case 'answer':
-        return this.#phases.is(input.tag) ? this.#answered(input.tag, input.outcome) : [];
+        return this.#phases.is(input.tag) ? this.#onReply(input.tag, input.outcome) : [];
       case 'timer':
-        return this.#phases.is('waiting') ? this.#ask('querying', 'query-migrate') : [];
+        return this.#phases.is('waiting') ? this.#sendCommand('querying', 'query-migrate') : [];
       case 'beginOutgoing':
-        return this.#rest('outgoing');
+        return this.#enterIdlePhase('outgoing');
       case 'noted':
-        return this.#rest(input.isDone ? 'settled' : 'unsettled');
+        return this.#enterIdlePhase(input.isDone ? 'settled' : 'unsettled');
       case 'polled':
         if (input.runs && this.#phases.is('unsettled')) return [{ type: 'settle' }];
         // Restore QEMU's original migration settings, unless a migration still has the VM paused.
@@ -133,7 +133,7 @@ export class RunState {
         this.#isKilled = true;
         return [];
       case 'detached':
-        return this.#leave(
+        return this.#enterGone(
           new DwcpError(
             'ERR_DWCP_CLOSED',
             `the operation was interrupted: this agent no longer manages "${this.#vm}" and has disconnected from its QEMU`,
@@ -145,7 +145,7 @@ export class RunState {
       case 'exited':
         return [
           { type: 'reportExit', error: this.#isKilled ? null : input.error },
-          ...this.#leave(input.error),
+          ...this.#enterGone(input.error),
         ];
       default:
         return unreachable(input);
@@ -153,21 +153,23 @@ export class RunState {
   }
 
   #reclaim(cause: PauseCause): Effects {
-    if (this.#end !== null) return [{ type: 'reclaimed', outcome: failed(this.#end) }];
+    if (this.#goneReason !== null)
+      return [{ type: 'reclaimed', outcome: failed(this.#goneReason) }];
     if (this.isReclaiming) return [];
     this.#cause = cause;
     this.#polls = 0;
-    return [{ type: 'thaw' }, ...this.#ask('querying', 'query-migrate')];
+    return [{ type: 'thaw' }, ...this.#sendCommand('querying', 'query-migrate')];
   }
 
-  #answered(tag: RunStateTag, outcome: Outcome<unknown>): Effects {
+  #onReply(tag: RunStateTag, outcome: Outcome<unknown>): Effects {
     if (!outcome.ok) return isRefusal(outcome.error) ? this.#finish(outcome) : this.#retry();
     switch (tag) {
       case 'querying':
         // QEMU refuses to run a VM until its migration has ended.
-        if (isOver(migrationInfo(outcome.value))) return this.#ask('deciding', 'query-status');
+        if (isMigrationOver(migrationInfo(outcome.value)))
+          return this.#sendCommand('deciding', 'query-status');
         if (this.#polls++ % POLLS_MAX > 0) return this.#wait(POLL_MS);
-        return this.#ask('cancelling', 'migrate_cancel');
+        return this.#sendCommand('cancelling', 'migrate_cancel');
       case 'cancelling':
         return this.#wait(POLL_MS);
       case 'deciding':
@@ -180,7 +182,7 @@ export class RunState {
   #decide(status: string): Effects {
     // QEMU reports a failed migration before it leaves this state, and refuses `cont` until it has.
     if (status === 'finish-migrate' && this.#polls++ < POLLS_MAX) return this.#wait(POLL_MS);
-    if (isPausedByUs(status, this.#cause)) return this.#ask('resuming', 'cont');
+    if (isPausedByUs(status, this.#cause)) return this.#sendCommand('resuming', 'cont');
     return this.#finish(succeeded(undefined));
   }
 
@@ -193,7 +195,7 @@ export class RunState {
     return [...this.#wait(RETRY_MS), { type: 'lookForExit' }];
   }
 
-  #ask(step: RunStateTag, command: string): Effects {
+  #sendCommand(step: RunStateTag, command: string): Effects {
     this.#phases.enter(step);
     return [execute(step, command)];
   }
@@ -208,15 +210,15 @@ export class RunState {
     return [{ type: 'reclaimed', outcome }];
   }
 
-  #rest(phase: 'settled' | 'unsettled' | 'outgoing'): Effects {
+  #enterIdlePhase(phase: 'settled' | 'unsettled' | 'outgoing'): Effects {
     if (!this.isReclaiming && !this.#phases.is('gone')) this.#phases.enter(phase);
     return [];
   }
 
-  #leave(error: DwcpError): Effects {
+  #enterGone(error: DwcpError): Effects {
     if (this.#phases.is('gone')) return [];
     this.#phases.enter('gone');
-    this.#end = error;
+    this.#goneReason = error;
     return [
       { type: 'cancelTimer', tag: 'waiting' },
       { type: 'reclaimed', outcome: failed(error) },

@@ -3,9 +3,9 @@ import type { SavedSettings } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { command, type Dialogue } from '../../vmm/dialogue.ts';
 import {
-  ANNOUNCE,
+  ANNOUNCE_SELF_ARGUMENTS,
   applySettings,
-  filtered,
+  filterRecord,
   OWN_CAPABILITIES,
   OWN_PARAMETERS,
   readSettings,
@@ -16,10 +16,13 @@ import {
  * settings (`found`) and those that an earlier migration saved.
  */
 export function originalSettings(
-  found: MigrationSettings,
+  currentSettings: MigrationSettings,
   saved: SavedSettings | null,
 ): MigrationSettings {
-  return overlaid(found, saved === 'unknown' ? withoutLeftovers(found) : saved);
+  return overlaySettings(
+    currentSettings,
+    saved === 'unknown' ? withoutLeftovers(currentSettings) : saved,
+  );
 }
 
 /**
@@ -27,14 +30,17 @@ export function originalSettings(
  * take precedence.
  */
 export function settingsToSave(
-  found: MigrationSettings,
+  currentSettings: MigrationSettings,
   saved: SavedSettings | null,
   source: MigrationSettings | null,
 ): MigrationSettings {
-  const { capabilities, parameters } = overlaid(originalSettings(found, saved), source);
+  const { capabilities, parameters } = overlaySettings(
+    originalSettings(currentSettings, saved),
+    source,
+  );
   const isChanged = (name: string, value: unknown): boolean =>
-    OWN_PARAMETERS.has(name) || value !== found.parameters[name];
-  return { capabilities, parameters: filtered(parameters, isChanged) };
+    OWN_PARAMETERS.has(name) || value !== currentSettings.parameters[name];
+  return { capabilities, parameters: filterRecord(parameters, isChanged) };
 }
 
 export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
@@ -42,15 +48,18 @@ export function* restoreSettings(saved: SavedSettings | null): Dialogue<void> {
   // Announce the VM on the network again, because a destination QEMU announces it as soon as it has
   // loaded, even if the migration is then aborted. The result is ignored, since a VM may have no
   // network.
-  yield [command('announce-self', ANNOUNCE)];
+  yield [command('announce-self', ANNOUNCE_SELF_ARGUMENTS)];
   if (settings !== null) yield* applySettings(settings);
 }
 
 /** `base` with the values of `top`. Names that `base` lacks are unknown to this QEMU, and are dropped. */
-function overlaid(base: MigrationSettings, top: MigrationSettings | null): MigrationSettings {
+function overlaySettings(
+  base: MigrationSettings,
+  top: MigrationSettings | null,
+): MigrationSettings {
   const over = <T>(own: Readonly<Record<string, T>>, other: typeof own = {}): typeof own => ({
     ...own,
-    ...filtered(other, (name) => Object.hasOwn(own, name)),
+    ...filterRecord(other, (name) => Object.hasOwn(own, name)),
   });
   return {
     capabilities: over(base.capabilities, top?.capabilities),

@@ -8,7 +8,7 @@ import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import { DESCRIPTOR_NAME } from '../../vmm/source/dedicated.ts';
-import { granted, refused, type SourceEffect } from '../../vmm/source/requests.ts';
+import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type MigrationInfo, migrationInfo } from '../../vmm/status.ts';
 
 type Phase = 'unstarted' | 'copying' | 'draining' | 'measuring' | 'between';
@@ -47,7 +47,7 @@ export interface RoundsOptions {
 
 type Effects = readonly (ProcessEffect<RoundsTag> | CarrierEffect | SourceEffect<never>)[];
 
-const READ: CarrierEffect = { type: 'setReading', isReading: true };
+const START_READING: CarrierEffect = { type: 'setReading', isReading: true };
 
 export class StreamRounds {
   /** The latest answer to `query-migrate`. */
@@ -88,25 +88,25 @@ export class StreamRounds {
     return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drain();
   }
 
-  passed(pass: number): Effects {
+  onPass(pass: number): Effects {
     this.#pass = Math.max(this.#pass, pass);
     return this.#drain();
   }
 
   /** QEMU has begun the switchover by itself. */
-  qemuPaused(): Effects {
+  onQemuPaused(): Effects {
     this.#hasQemuPaused = true;
     return this.#drain();
   }
 
-  carried(): Effects {
+  onDrained(): Effects {
     if (!this.#phases.is('draining')) return [];
     this.#phases.enter('measuring');
     // Read again first: a QEMU that has begun its switchover answers only when it has written all.
-    return [READ, execute('roundCounts', 'query-migrate')];
+    return [START_READING, execute('roundCounts', 'query-migrate')];
   }
 
-  counted(query: Outcome<unknown>): Effects {
+  onCountersReply(query: Outcome<unknown>): Effects {
     if (!this.#phases.is('measuring')) return [];
     return query.ok ? this.measure(query.value) : this.fail(query.error);
   }
@@ -131,18 +131,18 @@ export class StreamRounds {
     };
   }
 
-  measured(measurement: Measurement): Effects {
+  onMeasurement(measurement: Measurement): Effects {
     if (!this.#phases.is('measuring')) return [];
     const report = this.reportOf(this.#startedUs, measurement);
     this.#phases.enter('between');
     this.#roundsDone += 1;
     this.#pagesBefore = this.#pagesMeasured;
-    return [granted('round', report)];
+    return [requestSucceeded('round', report)];
   }
 
   fail(error: DwcpError): Effects {
     this.#phases.enter('between');
-    return [refused('round', error)];
+    return [requestFailed('round', error)];
   }
 
   /**

@@ -10,11 +10,11 @@ import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import {
-  causeWhileMigrating,
-  granted,
-  refused,
+  pauseCauseWhileMigrating,
+  requestFailed,
+  requestSucceeded,
   type SourceEffect,
-  stillRuns,
+  vmStillRunningError,
 } from '../../vmm/source/requests.ts';
 import {
   isLive,
@@ -52,14 +52,14 @@ export type SwitchoverPhase =
   | 'readyForPostcopy'
   | 'failed';
 
-const AFTER_PAUSE = ['liftingLimit', 'reconfirming'] as const;
+const PHASES_AFTER_PAUSE = ['liftingLimit', 'reconfirming'] as const;
 const TRANSITIONS: Transitions<SwitchoverPhase> = {
-  copying: ['checking', ...AFTER_PAUSE],
+  copying: ['checking', ...PHASES_AFTER_PAUSE],
   checking: ['notingPause', 'notingOwn', 'liftingLimit', 'failed'],
   notingPause: ['pausing', 'failed'],
   pausing: ['attributing', 'failed'],
-  attributing: ['notingOwn', ...AFTER_PAUSE, 'failed'],
-  notingOwn: [...AFTER_PAUSE, 'failed'],
+  attributing: ['notingOwn', ...PHASES_AFTER_PAUSE, 'failed'],
+  notingOwn: [...PHASES_AFTER_PAUSE, 'failed'],
   liftingLimit: ['confirming', 'failed'],
   confirming: ['paused', 'failed'],
   paused: ['reconfirming'],
@@ -108,53 +108,55 @@ export class StreamSwitchover {
    * Records in the run directory that the operator or the guest has paused or resumed the VM, so
    * that dwcp does not undo it.
    */
-  observe(status: string, tag: SwitchoverTag = 'cause'): Effects {
+  recordRunState(status: string, tag: SwitchoverTag = 'cause'): Effects {
     const error = refusalOfRunState(this.#vm, status);
     if (error !== null) return [{ type: 'fail', error }];
     this.#isPausedByOperator = !isLive(status);
-    return [{ type: 'note', tag, cause: causeWhileMigrating(this.#isPausedByOperator) }];
+    return [{ type: 'note', tag, cause: pauseCauseWhileMigrating(this.#isPausedByOperator) }];
   }
 
   /**
    * Handles a switchover that QEMU began before dwcp paused the VM. A QEMU that waits for a pause
    * begins at once when somebody else pauses the VM, often before that state can be read.
    */
-  begunByQemu(status: string): Effects {
-    const isNews = this.#phases.is('copying') && !this.#isPausedByOperator;
-    return isNews && this.#waitsForPause ? this.observe(status) : [];
+  onBegunByQemu(status: string): Effects {
+    const isUnreportedPause = this.#phases.is('copying') && !this.#isPausedByOperator;
+    return isUnreportedPause && this.#waitsForPause ? this.recordRunState(status) : [];
   }
 
   /** QEMU does not wait for a sleeping VM to be paused, so its switchover proves nothing now. */
-  suspended(): void {
+  onSuspended(): void {
     this.#waitsForPause = false;
   }
 
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
     this.#request = request;
-    return this.#isPausedByOperator ? this.#afterPause() : this.#ask('checking', 'query-status');
+    return this.#isPausedByOperator
+      ? this.#afterPause()
+      : this.#sendCommand('checking', 'query-status');
   }
 
-  fence(): Effects {
+  freeze(): Effects {
     this.#request = 'fence';
-    return this.#ask('reconfirming', 'query-status');
+    return this.#sendCommand('reconfirming', 'query-status');
   }
 
   /**
    * Fails the switchover if the VM resumed after its final copy, which makes the destination's copy
    * stale. QEMU resumes a VM by itself when its stream breaks.
    */
-  resumed(): Effects {
+  onResumed(): Effects {
     if (this.#phases.is('reconfirming', 'comparing', 'freezing'))
-      return this.#fail(stillRuns(this.#vm));
+      return this.#fail(vmStillRunningError(this.#vm));
     const isGranted = this.#phases.is('frozen', 'readyForPostcopy');
-    return isGranted ? [{ type: 'fail', error: stillRuns(this.#vm) }] : [];
+    return isGranted ? [{ type: 'fail', error: vmStillRunningError(this.#vm) }] : [];
   }
 
   /**
    * Handles the reply to the request that the current phase made, such as a QMP command, and moves
    * on to the next phase.
    */
-  answered(outcome: Outcome<unknown>): Effects {
+  onReply(outcome: Outcome<unknown>): Effects {
     if (!outcome.ok) return this.#fail(outcome.error);
     const status = statusOf(outcome.value);
     switch (this.phase) {
@@ -166,29 +168,29 @@ export class StreamSwitchover {
         this.#phases.enter('notingPause');
         return [{ type: 'note', tag: 'notingPause', cause: 'stopped' }];
       case 'notingPause':
-        return this.#ask('pausing', 'stop');
+        return this.#sendCommand('pausing', 'stop');
       case 'pausing':
-        return this.#ask('attributing', 'query-status');
+        return this.#sendCommand('attributing', 'query-status');
       case 'attributing':
         if (isPausedByMigration(status)) return this.#afterQemuPaused();
         return isPausedByUs(status, 'stopped') ? this.#afterPause() : this.#leavePaused(status);
       case 'notingOwn':
         return this.#afterPause();
       case 'liftingLimit':
-        return this.#ask('confirming', 'query-status');
+        return this.#sendCommand('confirming', 'query-status');
       case 'confirming':
-        if (mayBeRunning(outcome.value)) return this.#fail(stillRuns(this.#vm));
+        if (mayBeRunning(outcome.value)) return this.#fail(vmStillRunningError(this.#vm));
         this.#phases.enter('paused');
         return [execute('lastCounts', 'query-migrate')];
       case 'reconfirming':
-        if (mayBeRunning(outcome.value)) return this.#fail(stillRuns(this.#vm));
+        if (mayBeRunning(outcome.value)) return this.#fail(vmStillRunningError(this.#vm));
         this.#phases.enter('comparing');
         return [{ type: 'checkUnchanged', tag: 'comparing' }];
       case 'comparing':
         return this.#request === 'fence' ? this.#freeze() : this.#readyForPostcopy();
       default:
         this.#phases.enter('frozen');
-        return [granted('fence')];
+        return [requestSucceeded('fence')];
     }
   }
 
@@ -196,7 +198,7 @@ export class StreamSwitchover {
     const refusal = refusalOfRunState(this.#vm, status);
     if (refusal !== null) return this.#fail(refusal);
     this.#phases.enter('notingOwn');
-    return this.observe(status, 'notingOwn');
+    return this.recordRunState(status, 'notingOwn');
   }
 
   /**
@@ -212,9 +214,10 @@ export class StreamSwitchover {
   }
 
   #afterPause(): Effects {
-    if (this.#request === 'stopForPostcopy') return this.#ask('reconfirming', 'query-status');
+    if (this.#request === 'stopForPostcopy')
+      return this.#sendCommand('reconfirming', 'query-status');
     const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
-    return this.#ask('liftingLimit', 'migrate-set-parameters', limit);
+    return this.#sendCommand('liftingLimit', 'migrate-set-parameters', limit);
   }
 
   #freeze(): Effects {
@@ -229,16 +232,16 @@ export class StreamSwitchover {
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
     }
     this.#phases.enter('readyForPostcopy');
-    return [granted('stopForPostcopy')];
+    return [requestSucceeded('stopForPostcopy')];
   }
 
-  #ask(phase: SwitchoverPhase, command: string, args: QmpArguments = {}): Effects {
+  #sendCommand(phase: SwitchoverPhase, command: string, args: QmpArguments = {}): Effects {
     this.#phases.enter(phase);
     return [execute(phase, command, args)];
   }
 
   #fail(error: DwcpError): Effects {
     this.#phases.enter('failed');
-    return [refused(this.#request, error)];
+    return [requestFailed(this.#request, error)];
   }
 }

@@ -8,15 +8,15 @@ import type { DedicatedCounters } from '../../../ports/transport.ts';
 import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { StartOver } from '../../migration/errors.ts';
+import { StartOverError } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
-import { type LinkState, needsEngine } from '../../vmm/source/dedicated.ts';
+import { type LinkState, reasonToUseEngine } from '../../vmm/source/dedicated.ts';
 import {
-  endedEarly,
-  granted,
   migrationStatus,
-  refused,
+  qemuMigrationFailedError,
+  requestFailed,
+  requestSucceeded,
   type SourceEffect,
 } from '../../vmm/source/requests.ts';
 import {
@@ -66,7 +66,7 @@ export class StreamSource {
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
   readonly #route: StreamRoute;
-  #pauseAskedUs = 0;
+  #pauseRequestedUs = 0;
   #isSampling = false;
   /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
   #passesInPause: number | null = null;
@@ -75,7 +75,7 @@ export class StreamSource {
    * timer.
    */
   #isRunStateStale = false;
-  #endedAs = '';
+  #finalStatus = '';
   #isClosed = false;
 
   constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
@@ -98,29 +98,29 @@ export class StreamSource {
       case 'round':
         return this.#rounds.begin(input.nowUs);
       case 'carried':
-        return this.#rounds.carried();
+        return this.#rounds.onDrained();
       case 'measured':
-        return this.#measured(input.measurement);
+        return this.#onMeasurement(input.measurement);
       case 'stopAndCopy':
-        this.#pauseAskedUs = input.nowUs;
+        this.#pauseRequestedUs = input.nowUs;
         return [{ type: 'setReading', isReading: true }, ...this.#switchover.pause(input.type)];
       case 'stopForPostcopy':
         return this.#switchover.pause(input.type);
       case 'fence':
-        return [NO_MORE_SAMPLES, ...this.#switchover.fence()];
+        return [NO_MORE_SAMPLES, ...this.#switchover.freeze()];
       case 'postcopy':
         assert(this.#switchover.phase === 'readyForPostcopy', 'post-copy follows the pause');
         return this.#postcopy.start();
       case 'answer':
-        return this.#answered(input.tag, input.outcome);
+        return this.#onReply(input.tag, input.outcome);
       case 'timer':
-        if (input.tag === 'startPostcopy') return this.#postcopy.ask();
+        if (input.tag === 'startPostcopy') return this.#postcopy.requestSwitch();
         if (this.#route !== 'dedicated') return this.#sample();
         return [...this.#sample(), { type: 'checkLink' }];
       case 'event':
-        return this.#happened(input.event);
+        return this.#onQmpEvent(input.event);
       case 'linkChecked':
-        return this.#linkChecked(input.link, input.sent);
+        return this.#onLinkChecked(input.link, input.sent);
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
@@ -133,7 +133,7 @@ export class StreamSource {
     }
   }
 
-  #answered(tag: StreamTag, outcome: Outcome<unknown>): Effects {
+  #onReply(tag: StreamTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
       case 'migrate':
         return outcome.ok ? [] : this.#fail(outcome.error);
@@ -143,53 +143,53 @@ export class StreamSource {
         return [];
       case 'runState':
         this.#isRunStateStale = !outcome.ok;
-        return outcome.ok ? this.#runStateRead(statusOf(outcome.value)) : [];
+        return outcome.ok ? this.#onRunState(statusOf(outcome.value)) : [];
       case 'roundCounts':
-        return this.#rounds.counted(outcome);
+        return this.#rounds.onCountersReply(outcome);
       case 'lastCounts':
-        if (!outcome.ok) return [refused('stopAndCopy', outcome.error)];
+        if (!outcome.ok) return [requestFailed('stopAndCopy', outcome.error)];
         return this.#rounds.measure(outcome.value);
       case 'whyEnded':
-        return this.#ended(endedEarly(this.#endedAs, outcome));
+        return this.#onMigrationFailed(qemuMigrationFailedError(this.#finalStatus, outcome));
       case 'startPostcopy':
       case 'postcopyStatus':
-        return this.#postcopy.answered(tag, outcome);
+        return this.#postcopy.onReply(tag, outcome);
       default:
-        return tag === this.#switchover.phase ? this.#switchover.answered(outcome) : [];
+        return tag === this.#switchover.phase ? this.#switchover.onReply(outcome) : [];
     }
   }
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #linkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
-    const need = needsEngine(link, sent);
-    return need !== null && this.#rounds.isInRound ? this.#fail(new StartOver(need)) : [];
+  #onLinkChecked(link: LinkState, sent: DedicatedCounters | undefined): Effects {
+    const need = reasonToUseEngine(link, sent);
+    return need !== null && this.#rounds.isInRound ? this.#fail(new StartOverError(need)) : [];
   }
 
   /** QEMU does not say whether its connection is at fault, so any failure gets a second attempt. */
-  #ended(error: DwcpError): Effects {
-    if (this.#route !== 'dedicated' || this.#endedAs !== 'failed') return this.#fail(error);
-    return this.#fail(new StartOver(`the dedicated connection broke (${error.message})`));
+  #onMigrationFailed(error: DwcpError): Effects {
+    if (this.#route !== 'dedicated' || this.#finalStatus !== 'failed') return this.#fail(error);
+    return this.#fail(new StartOverError(`the dedicated connection broke (${error.message})`));
   }
 
-  #measured(measurement: Measurement): Effects {
+  #onMeasurement(measurement: Measurement): Effects {
     const { phase, isPausedByOperator: staysPaused } = this.#switchover;
-    if (phase !== 'paused') return this.#rounds.measured(measurement);
-    const report = this.#rounds.reportOf(this.#pauseAskedUs, measurement);
-    return [granted('stopAndCopy', { ...report, stopped: true, staysPaused })];
+    if (phase !== 'paused') return this.#rounds.onMeasurement(measurement);
+    const report = this.#rounds.reportOf(this.#pauseRequestedUs, measurement);
+    return [requestSucceeded('stopAndCopy', { ...report, stopped: true, staysPaused })];
   }
 
-  #happened(event: QmpEvent): Effects {
+  #onQmpEvent(event: QmpEvent): Effects {
     const { name, data } = event;
     if (name === 'MIGRATION_PASS')
-      return [...this.#countPass(), ...this.#rounds.passed(Number(data['pass']) || 0)];
+      return [...this.#countPass(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
     if (name === 'STOP' || name === 'RESUME') this.#passesInPause = name === 'STOP' ? 0 : null;
-    if (name === 'SUSPEND') this.#switchover.suspended();
+    if (name === 'SUSPEND') this.#switchover.onSuspended();
     if (name === 'STOP') return this.#readRunState();
-    if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.resumed()];
+    if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.onResumed()];
     const status = migrationStatus(event);
-    if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.statusChanged(status);
+    if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.onStatusChanged(status);
     if (status !== 'failed' && status !== 'cancelled') return [];
-    this.#endedAs = status;
+    this.#finalStatus = status;
     return [execute('whyEnded', 'query-migrate')];
   }
 
@@ -214,8 +214,9 @@ export class StreamSource {
     if (this.#passesInPause === null) return [];
     this.#passesInPause += 1;
     const { phase, isPausedByOperator } = this.#switchover;
-    const isNews = this.#passesInPause === 2 && phase === 'copying' && !isPausedByOperator;
-    return isNews ? this.#switchover.observe('paused') : [];
+    const isUnreportedPause =
+      this.#passesInPause === 2 && phase === 'copying' && !isPausedByOperator;
+    return isUnreportedPause ? this.#switchover.recordRunState('paused') : [];
   }
 
   #readRunState(): Effects {
@@ -226,11 +227,11 @@ export class StreamSource {
    * Handles a change of the VM's run state. If QEMU's migration paused the VM, the pre-copy round
    * ends. If an operator paused it, that is recorded and copying continues.
    */
-  #runStateRead(status: string): Effects {
+  #onRunState(status: string): Effects {
     if (isPausedByMigration(status)) {
-      return [...this.#switchover.begunByQemu(status), ...this.#rounds.qemuPaused()];
+      return [...this.#switchover.onBegunByQemu(status), ...this.#rounds.onQemuPaused()];
     }
-    return this.#switchover.phase === 'copying' ? this.#switchover.observe(status) : [];
+    return this.#switchover.phase === 'copying' ? this.#switchover.recordRunState(status) : [];
   }
 
   #fail(error: DwcpError): Effects {

@@ -52,7 +52,7 @@ export function changeConfiguration(
       if (isJoint(configuration)) return refused('alreadyJoint');
       apply(draft, changes);
       if (draft.voters.size === 0) return refused('noVoters');
-      if (differences(configuration.voters, draft.voters) > 1) return refused('notSimple');
+      if (countDifferences(configuration.voters, draft.voters) > 1) return refused('notSimple');
       return accepted(draft, false);
   }
 }
@@ -86,7 +86,7 @@ function remove(draft: Draft, id: ReplicaId): void {
   draft.learnersNext.delete(id);
 }
 
-function differences(a: ReadonlySet<ReplicaId>, b: ReadonlySet<ReplicaId>): number {
+function countDifferences(a: ReadonlySet<ReplicaId>, b: ReadonlySet<ReplicaId>): number {
   let count = 0;
   for (const id of a) if (!b.has(id)) count += 1;
   for (const id of b) if (!a.has(id)) count += 1;

@@ -1,14 +1,14 @@
 /** A Raft configuration: the replicas and their roles. */
 import type { Configuration, ReplicaId } from '../types.ts';
 
-const NOBODY: ReadonlySet<ReplicaId> = new Set();
+const NO_REPLICAS: ReadonlySet<ReplicaId> = new Set();
 
 /** A configuration without voters or learners. */
 export const EMPTY_CONFIGURATION: Configuration = {
-  voters: NOBODY,
-  votersOutgoing: NOBODY,
-  learners: NOBODY,
-  learnersNext: NOBODY,
+  voters: NO_REPLICAS,
+  votersOutgoing: NO_REPLICAS,
+  learners: NO_REPLICAS,
+  learnersNext: NO_REPLICAS,
   autoLeave: false,
 };
 

@@ -5,14 +5,14 @@
 import { assert } from '../../../util/assert.ts';
 import type { Configuration, Entry, LogIndex } from '../types.ts';
 
-interface Since {
+interface IndexedConfiguration {
   readonly index: LogIndex;
   readonly configuration: Configuration;
 }
 
 export class ConfigurationHistory {
   /** Sorted by index and never empty. The first one comes from the snapshot. */
-  #history: Since[];
+  #history: IndexedConfiguration[];
 
   constructor(index: LogIndex, configuration: Configuration) {
     this.#history = [{ index, configuration }];
@@ -25,14 +25,14 @@ export class ConfigurationHistory {
     return this.#newest.index;
   }
 
-  get #newest(): Since {
+  get #newest(): IndexedConfiguration {
     const newest = this.#history.at(-1);
     assert(newest !== undefined, 'there is always a configuration');
     return newest;
   }
 
   /** Records the configurations among newly appended entries. Returns true if there were any. */
-  take(entries: readonly Entry[]): boolean {
+  recordEntries(entries: readonly Entry[]): boolean {
     let changed = false;
     for (const entry of entries) {
       if (entry.kind !== 'configuration' || entry.index <= this.currentIndex) continue;

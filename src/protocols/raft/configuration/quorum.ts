@@ -37,7 +37,7 @@ export function voteResult(
 }
 
 /** A reusable sort buffer for `majorityValue`. Sharing it is safe because calls never nest. */
-const descending: number[] = [];
+const sortBuffer: number[] = [];
 
 function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) => number): number {
   const count = voters.size;
@@ -48,13 +48,13 @@ function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) 
   for (const id of voters) {
     const value = measure(id);
     let at = known;
-    for (; at > 0 && (descending[at - 1] as number) < value; at -= 1) {
-      descending[at] = descending[at - 1] as number;
+    for (; at > 0 && (sortBuffer[at - 1] as number) < value; at -= 1) {
+      sortBuffer[at] = sortBuffer[at - 1] as number;
     }
-    descending[at] = value;
+    sortBuffer[at] = value;
     known += 1;
   }
-  return descending[count >> 1] ?? 0;
+  return sortBuffer[count >> 1] ?? 0;
 }
 
 function majorityVote(

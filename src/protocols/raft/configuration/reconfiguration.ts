@@ -23,13 +23,13 @@ export type ReconfigurationStep =
   | { readonly type: 'settled' };
 
 /** How many entries a learner may lag and still be promoted. Under load it always lags a little. */
-const BEHIND_MAX = 128;
+const LAG_ENTRIES_MAX = 128;
 
-/** A peer that has not been heard from since `heardSinceUs` is considered down. */
+/** A peer that has not been heard from since `contactSinceUs` is considered down. */
 export function nextReconfiguration(
   machine: OwnershipMachine,
   raft: RaftStatus,
-  heardSinceUs: number,
+  contactSinceUs: number,
 ): ReconfigurationStep {
   const { configuration, configurationIndex, commitIndex } = raft;
   if (isJoint(configuration) || configurationIndex > commitIndex) return { type: 'wait' };
@@ -37,20 +37,20 @@ export function nextReconfiguration(
   const isAlive = (number: number): boolean =>
     number === raft.id ||
     raft.peers.some(({ id, lastContactUs }) => {
-      return id === number && lastContactUs !== null && lastContactUs >= heardSinceUs;
+      return id === number && lastContactUs !== null && lastContactUs >= contactSinceUs;
     });
-  const changes = changesTo(hosts, raft);
-  if (changes.length > 0) return changed(hosts, changes, isAlive);
-  const learners = hosts.filter(({ seat }) => seat === 'learner');
+  const changes = changesToMatchHosts(hosts, raft);
+  if (changes.length > 0) return stepForChanges(hosts, changes, isAlive);
+  const learners = hosts.filter(({ seat: role }) => role === 'learner');
   if (learners.length === 0) return { type: 'settled' };
   for (const learner of learners) {
-    const command = nextSeat(learner, machine, raft, isAlive);
+    const command = nextRoleChange(learner, machine, raft, isAlive);
     if (command !== null) return { type: 'propose', command };
   }
   return { type: 'wait' };
 }
 
-function changed(
+function stepForChanges(
   hosts: readonly GroupHost[],
   changes: readonly ConfigurationChange[],
   isAlive: (number: number) => boolean,
@@ -62,21 +62,23 @@ function changed(
   return { type: 'changeConfiguration', mode: 'enterJoint', changes };
 }
 
-function changesTo(
+function changesToMatchHosts(
   hosts: readonly GroupHost[],
   { configuration }: RaftStatus,
 ): readonly ConfigurationChange[] {
   const { voters, learners } = configuration;
-  const seated = new Map(
-    hosts.filter(({ seat }) => seat !== 'none').map(({ number, seat }) => [number, seat]),
+  const roleById = new Map(
+    hosts
+      .filter(({ seat: role }) => role !== 'none')
+      .map(({ number, seat: role }) => [number, role]),
   );
   const changes: ConfigurationChange[] = [];
-  for (const [id, seat] of seated) {
-    if (seat === 'voter' && !voters.has(id)) changes.push({ op: 'addVoter', id });
-    if (seat === 'learner' && !learners.has(id)) changes.push({ op: 'addLearner', id });
+  for (const [id, role] of roleById) {
+    if (role === 'voter' && !voters.has(id)) changes.push({ op: 'addVoter', id });
+    if (role === 'learner' && !learners.has(id)) changes.push({ op: 'addLearner', id });
   }
   for (const id of [...voters, ...learners]) {
-    if (!seated.has(id)) changes.push({ op: 'remove', id });
+    if (!roleById.has(id)) changes.push({ op: 'remove', id });
   }
   return changes;
 }
@@ -85,14 +87,15 @@ function changesTo(
  * The command that promotes a learner or cancels its promotion. Null if the learner has not caught
  * up, or if the new voters would lack a live quorum.
  */
-function nextSeat(
+function nextRoleChange(
   { host, number, replaces }: GroupHost,
   machine: OwnershipMachine,
   { peers, commitIndex }: RaftStatus,
   isAlive: (number: number) => boolean,
 ): HostCommand | null {
   const matchIndex = peers.find(({ id }) => id === number)?.matchIndex ?? 0;
-  if (!isAlive(number) || matchIndex === 0 || matchIndex + BEHIND_MAX < commitIndex) return null;
+  if (!isAlive(number) || matchIndex === 0 || matchIndex + LAG_ENTRIES_MAX < commitIndex)
+    return null;
   const isBlocked = replaces !== null && !replaces.isFenced && machine.isNeeded(replaces.host);
   if (isBlocked) return { type: 'seat', host, seat: 'none', replaces: null };
   const voters = votersOf(machine.hosts.list()).filter(
@@ -103,5 +106,5 @@ function nextSeat(
 }
 
 function votersOf(hosts: readonly GroupHost[]): readonly number[] {
-  return hosts.filter(({ seat }) => seat === 'voter').map(({ number }) => number);
+  return hosts.filter(({ seat: role }) => role === 'voter').map(({ number }) => number);
 }

@@ -48,7 +48,7 @@ function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
 }
 
 /** Handles a follower's request for a read index, with which it serves a linearizable read. */
-export function readIndexRequest(state: ReplicaState, message: ReadIndexRequest): void {
+export function onReadIndexRequest(state: ReplicaState, message: ReadIndexRequest): void {
   const { from, requestId, incarnation } = message;
   if (state.role !== 'leader' || state.reads.count >= state.limits.waitingReads) {
     const { term } = state;
@@ -66,7 +66,7 @@ export function readIndexRequest(state: ReplicaState, message: ReadIndexRequest)
   startWaitingReads(state);
 }
 
-export function readIndexReply(state: ReplicaState, message: ReadIndexReply): void {
+export function onReadIndexReply(state: ReplicaState, message: ReadIndexReply): void {
   const { reads } = state;
   if (message.incarnation !== reads.incarnation || message.from !== state.leader) return;
   if (!reads.forwarded.delete(message.requestId)) return;
@@ -75,7 +75,7 @@ export function readIndexReply(state: ReplicaState, message: ReadIndexReply): vo
 }
 
 /** Rejects the forwarded reads that timed out because the request or the reply was lost. */
-export function expireForwarded(state: ReplicaState): void {
+export function expireForwardedReads(state: ReplicaState): void {
   for (const [requestId, deadlineUs] of state.reads.forwarded) {
     if (deadlineUs > state.nowUs) continue;
     state.reads.forwarded.delete(requestId);

@@ -14,7 +14,7 @@ import { handOver } from '../succession.ts';
 import type { LogIndex } from '../types.ts';
 import { startWaitingReads } from './heartbeat.ts';
 import { appendOwn } from './leader-log.ts';
-import { replicate, tellCommit } from './replication.ts';
+import { broadcastCommitIndex, replicate } from './replication.ts';
 
 export function advanceCommit(state: ReplicaState): void {
   if (state.role !== 'leader') return;
@@ -26,7 +26,7 @@ export function advanceCommit(state: ReplicaState): void {
   const from = state.commit + 1;
   state.commit = index;
   releaseUncommitted(state, from, index);
-  tellCommit(state);
+  broadcastCommitIndex(state);
   handToStateMachine(state);
   startWaitingReads(state);
   continueMembershipChange(state);

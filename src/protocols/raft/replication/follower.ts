@@ -1,24 +1,24 @@
 /** The follower's handling of the leader's messages: appends, heartbeats and `timeoutNow`. */
 import { assert } from '../../../util/assert.ts';
-import { heal } from '../damage.ts';
+import { repairLostTail } from '../damage.ts';
 import { startElection } from '../election.ts';
 import type { LogPosition } from '../log.ts';
-import { acceptRest } from '../rest.ts';
+import { acceptQuiescence } from '../quiescence.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../types.ts';
 import { commitTo } from './commit.ts';
 
 /** There is one leader per term, so the sender of a leader message in our term is that leader. */
-export function hearLeader(state: ReplicaState, from: ReplicaId): void {
+export function recordLeaderContact(state: ReplicaState, from: ReplicaId): void {
   assert(state.role !== 'leader', 'there is one leader in a term');
   becomeFollower(state, state.term, from, 'received a message from the leader');
-  state.heardUs = state.nowUs;
+  state.lastContactUs = state.nowUs;
   state.postponeElection();
 }
 
-export function appendRequest(state: ReplicaState, message: AppendRequest): void {
-  hearLeader(state, message.from);
+export function onAppendRequest(state: ReplicaState, message: AppendRequest): void {
+  recordLeaderContact(state, message.from);
   const { log } = state;
   const { previousIndex, previousTerm, entries } = message;
   if (previousIndex < state.commit) {
@@ -27,12 +27,12 @@ export function appendRequest(state: ReplicaState, message: AppendRequest): void
     return acknowledge(state, message, state.commit);
   }
   if (!log.matches(previousIndex, previousTerm)) return refuse(state, message);
-  const known = entries.findIndex(({ index, term }) => !log.matches(index, term));
-  const news = known < 0 ? [] : entries.slice(known);
-  const first = news[0];
+  const firstMismatchIndex = entries.findIndex(({ index, term }) => !log.matches(index, term));
+  const newEntries = firstMismatchIndex < 0 ? [] : entries.slice(firstMismatchIndex);
+  const first = newEntries[0];
   if (first !== undefined) {
     if (first.index <= log.lastIndex) state.truncate(first.index);
-    state.append(news);
+    state.append(newEntries);
   }
   const lastIndex = previousIndex + entries.length;
   acknowledge(state, message, lastIndex);
@@ -44,15 +44,15 @@ function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: nu
   const { from: to, round, entries } = message;
   const { term, acknowledged } = state;
   if (state.lostEnd !== null) {
-    heal(state, { index: matchIndex, term: state.log.termAt(matchIndex) ?? 0 });
+    repairLostTail(state, { index: matchIndex, term: state.log.termAt(matchIndex) ?? 0 });
   }
-  const isSaid =
+  const isAlreadyAcknowledged =
     acknowledged.matchIndex === matchIndex &&
     acknowledged.round === round &&
     acknowledged.term === term;
   // Do not repeat an identical reply to an append that carries no entries. When the leader needs a
   // fresh reply, it raises the heartbeat round number, so the reply is no longer identical.
-  if (isSaid && entries.length === 0) return;
+  if (isAlreadyAcknowledged && entries.length === 0) return;
   acknowledged.matchIndex = matchIndex;
   acknowledged.round = round;
   acknowledged.term = term;
@@ -66,7 +66,9 @@ function acknowledge(state: ReplicaState, message: AppendRequest, matchIndex: nu
 function refuse(state: ReplicaState, message: AppendRequest): void {
   const { from: to, round, previousIndex, previousTerm } = message;
   const damaged = state.lostEnd !== null;
-  const hint = damaged ? certain(state) : state.log.agreement(previousIndex, previousTerm);
+  const hint = damaged
+    ? lastTrustedPosition(state)
+    : state.log.lastPossibleMatch(previousIndex, previousTerm);
   const refused = { previousIndex, hintIndex: hint.index, hintTerm: hint.term, damaged };
   state.send(
     { type: 'appendReply', from: state.id, to, term: state.term, round, matchIndex: null, refused },
@@ -74,15 +76,15 @@ function refuse(state: ReplicaState, message: AppendRequest): void {
   );
 }
 
-export function heartbeat(state: ReplicaState, message: Heartbeat): void {
-  hearLeader(state, message.from);
+export function onHeartbeat(state: ReplicaState, message: Heartbeat): void {
+  recordLeaderContact(state, message.from);
   const { from: to, round } = message;
-  const rest = acceptRest(state, message);
+  const rest = acceptQuiescence(state, message);
   state.send(
     { type: 'heartbeatReply', from: state.id, to, term: state.term, round, ...rest },
     'term',
   );
-  noticeLoss(state, message.commit);
+  detectLostTail(state, message.commit);
   if (state.lostEnd !== null) reportDamage(state, message, state.lostEnd.index);
   commitTo(state, Math.min(message.commit, state.log.lastIndex));
 }
@@ -91,7 +93,7 @@ export function heartbeat(state: ReplicaState, message: Heartbeat): void {
  * A heartbeat's commit index never exceeds what we have acknowledged. If our log is shorter, its
  * tail was silently lost (a lost write, or a restored backup), so treat it as corrupt.
  */
-function noticeLoss(state: ReplicaState, commit: LogIndex): void {
+function detectLostTail(state: ReplicaState, commit: LogIndex): void {
   if (state.lostEnd !== null || commit <= state.log.lastIndex) return;
   state.lostEnd = { index: commit, term: state.term };
 }
@@ -100,7 +102,7 @@ function noticeLoss(state: ReplicaState, commit: LogIndex): void {
  * The last log position that is still trustworthy after corruption, which is the commit index.
  * Entries above it may be stale ones that a lost write had replaced.
  */
-function certain({ log, commit }: ReplicaState): LogPosition {
+function lastTrustedPosition({ log, commit }: ReplicaState): LogPosition {
   return { index: commit, term: log.termAt(commit) ?? 0 };
 }
 
@@ -110,7 +112,7 @@ function reportDamage(
   { from: to, round }: Heartbeat,
   damagedIndex: LogIndex,
 ): void {
-  const { index: hintIndex, term: hintTerm } = certain(state);
+  const { index: hintIndex, term: hintTerm } = lastTrustedPosition(state);
   const refused = { previousIndex: damagedIndex, hintIndex, hintTerm, damaged: true };
   state.send(
     { type: 'appendReply', from: state.id, to, term: state.term, round, matchIndex: null, refused },
@@ -118,7 +120,7 @@ function reportDamage(
   );
 }
 
-export function timeoutNow(state: ReplicaState, message: TimeoutNow): void {
+export function onTimeoutNow(state: ReplicaState, message: TimeoutNow): void {
   if (state.leader !== message.from) return;
   startElection(state, 'transfer');
 }

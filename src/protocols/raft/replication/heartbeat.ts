@@ -5,16 +5,16 @@
  */
 import { assert } from '../../../util/assert.ts';
 import { quorumValue } from '../configuration/quorum.ts';
+import { endQuiescence, quiesceIfAccepted, quiescenceToAnnounce } from '../quiescence.ts';
 import { answerRead } from '../reads/read-release.ts';
-import { endRest, restIfAccepted, restToAnnounce } from '../rest.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
 import { expireTransfer, handOver } from '../succession.ts';
 import type { Progress } from './progress.ts';
 
-export function heartbeatTimer(state: ReplicaState): void {
+export function onHeartbeatTimer(state: ReplicaState): void {
   if (state.role !== 'leader') return;
-  endRest(state);
+  endQuiescence(state);
   if (quorumContactUs(state) < state.nowUs - state.timing.electionUs) {
     return becomeFollower(
       state,
@@ -31,7 +31,7 @@ export function heartbeatTimer(state: ReplicaState): void {
   beginRound(state);
   armHeartbeat(state);
   // A leader without followers gets no reply that could begin its rest.
-  restIfAccepted(state);
+  quiesceIfAccepted(state);
 }
 
 export function armHeartbeat(state: ReplicaState): void {
@@ -52,7 +52,7 @@ export function beginRound(state: ReplicaState): void {
     }
     reads.unstarted = [];
   }
-  const rest = restToAnnounce(state);
+  const rest = quiescenceToAnnounce(state);
   for (const peer of state.peers.values()) {
     const commit = Math.min(state.commit, peer.matchIndex);
     const { id: to } = peer;
@@ -78,7 +78,7 @@ export function startWaitingReads(state: ReplicaState): void {
  * Records a follower's reply to heartbeat round `round`. It shows that the follower is alive and
  * still accepted this leader when the round began, which may release waiting reads.
  */
-export function contacted(state: ReplicaState, peer: Progress, round: number): void {
+export function recordContact(state: ReplicaState, peer: Progress, round: number): void {
   peer.lastContactUs = state.nowUs;
   if (round <= peer.ackedRound) return;
   assert(round <= state.reads.round, 'a heartbeat round begins before it is acknowledged');

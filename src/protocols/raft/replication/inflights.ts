@@ -5,7 +5,7 @@
 import { assert } from '../../../util/assert.ts';
 import type { LogIndex } from '../types.ts';
 
-interface Flight {
+interface InflightAppend {
   readonly lastIndex: LogIndex;
   readonly bytes: number;
 }
@@ -13,7 +13,7 @@ interface Flight {
 export class Inflights {
   readonly #messagesMax: number;
   readonly #bytesMax: number;
-  #flights: Flight[] = [];
+  #appends: InflightAppend[] = [];
   #bytes = 0;
 
   constructor(messagesMax: number, bytesMax: number) {
@@ -22,7 +22,7 @@ export class Inflights {
   }
 
   get messages(): number {
-    return this.#flights.length;
+    return this.#appends.length;
   }
   get bytes(): number {
     return this.#bytes;
@@ -39,23 +39,23 @@ export class Inflights {
 
   add(lastIndex: LogIndex, bytes: number): void {
     assert(!this.isFull, 'nothing is added to a full window');
-    assert(lastIndex > (this.#flights.at(-1)?.lastIndex ?? 0), 'appends are sent in order');
-    this.#flights.push({ lastIndex, bytes });
+    assert(lastIndex > (this.#appends.at(-1)?.lastIndex ?? 0), 'appends are sent in order');
+    this.#appends.push({ lastIndex, bytes });
     this.#bytes += bytes;
   }
 
   freeThrough(index: LogIndex): void {
     let count = 0;
-    for (const flight of this.#flights) {
+    for (const flight of this.#appends) {
       if (flight.lastIndex > index) break;
       this.#bytes -= flight.bytes;
       count += 1;
     }
-    if (count > 0) this.#flights.splice(0, count);
+    if (count > 0) this.#appends.splice(0, count);
   }
 
   clear(): void {
-    this.#flights = [];
+    this.#appends = [];
     this.#bytes = 0;
   }
 }

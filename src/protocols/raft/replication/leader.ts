@@ -1,38 +1,38 @@
 /** The leader's handling of its followers' replies. */
 
-import { noteRest } from '../rest.ts';
+import { recordPeerRest } from '../quiescence.ts';
 import { releasePinned } from '../snapshots/pins.ts';
-import { resumeTransfer, snapshotProgress } from '../snapshots/transfer.ts';
+import { onSnapshotProgress, resumeTransfer } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
 import { continueTransfer } from '../succession.ts';
 import type { AppendReply, HeartbeatReply, LogIndex, SnapshotReply } from '../types.ts';
 import { advanceCommit } from './commit.ts';
-import { contacted } from './heartbeat.ts';
+import { recordContact } from './heartbeat.ts';
 import type { Progress } from './progress.ts';
-import { replicateTo, resendWhereSilent } from './replication.ts';
+import { probeForLostAppends, replicateTo } from './replication.ts';
 
-export function appendReply(state: ReplicaState, message: AppendReply): void {
+export function onAppendReply(state: ReplicaState, message: AppendReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  contacted(state, peer, message.round);
-  if (message.matchIndex !== null) return acknowledged(state, peer, message.matchIndex);
-  if (message.refused !== null) refused(state, peer, message.refused);
+  recordContact(state, peer, message.round);
+  if (message.matchIndex !== null) return onAppendAcknowledged(state, peer, message.matchIndex);
+  if (message.refused !== null) onAppendRejected(state, peer, message.refused);
 }
 
-export function heartbeatReply(state: ReplicaState, message: HeartbeatReply): void {
+export function onHeartbeatReply(state: ReplicaState, message: HeartbeatReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  contacted(state, peer, message.round);
-  noteRest(state, peer, message);
+  recordContact(state, peer, message.round);
+  recordPeerRest(state, peer, message);
   if (peer.state === 'snapshot') resumeTransfer(state, peer);
-  else resendWhereSilent(state, peer);
+  else probeForLostAppends(state, peer);
 }
 
-export function snapshotReply(state: ReplicaState, message: SnapshotReply): void {
+export function onSnapshotReply(state: ReplicaState, message: SnapshotReply): void {
   const peer = peerOf(state, message);
   if (peer === null) return;
-  contacted(state, peer, message.round);
-  if (snapshotProgress(state, peer, message)) acknowledged(state, peer, message.index);
+  recordContact(state, peer, message.round);
+  if (onSnapshotProgress(state, peer, message)) onAppendAcknowledged(state, peer, message.index);
 }
 
 /** Null if the sender is no longer a member, or if this replica is not the leader. */
@@ -40,18 +40,18 @@ function peerOf(state: ReplicaState, message: { readonly from: number }): Progre
   return state.role === 'leader' ? (state.peers.get(message.from) ?? null) : null;
 }
 
-function acknowledged(state: ReplicaState, peer: Progress, index: LogIndex): void {
+function onAppendAcknowledged(state: ReplicaState, peer: Progress, index: LogIndex): void {
   const sent = peer.transfer;
-  const isNews = peer.acknowledge(index);
+  const hasAdvanced = peer.acknowledge(index);
   if (sent !== null && peer.transfer === null) releasePinned(state);
-  if (isNews) advanceCommit(state);
+  if (hasAdvanced) advanceCommit(state);
   if (state.role !== 'leader') return;
   replicateTo(state, peer);
   continueTransfer(state, peer);
 }
 
 /** Handles a rejected append by backing up `nextIndex`, a whole term at a time. */
-function refused(
+function onAppendRejected(
   state: ReplicaState,
   peer: Progress,
   refusal: NonNullable<AppendReply['refused']>,
@@ -61,13 +61,13 @@ function refused(
   if (damaged) peer.matchIndex = Math.min(peer.matchIndex, hintIndex);
   if (peer.state === 'snapshot' || previousIndex <= peer.matchIndex) return;
   if (peer.state === 'probe' && previousIndex !== peer.nextIndex - 1) return;
-  const { index } = state.log.agreement(Math.min(hintIndex, previousIndex), hintTerm);
+  const { index } = state.log.lastPossibleMatch(Math.min(hintIndex, previousIndex), hintTerm);
   peer.probeFrom(index + 1);
   replicateTo(state, peer);
 }
 
 /** The link broke and appends in flight are lost, so probe for the follower's position again. */
-export function unreachable(state: ReplicaState, id: number): void {
+export function onPeerUnreachable(state: ReplicaState, id: number): void {
   const peer = state.peers.get(id);
   if (peer?.state === 'replicate') peer.probeFrom(peer.matchIndex + 1);
 }

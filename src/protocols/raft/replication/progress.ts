@@ -35,16 +35,16 @@ export class Progress {
    */
   probeSent = false;
   /** The commit index last sent to this follower, so that each advance is sent only once. */
-  toldCommit: LogIndex = 0;
+  sentCommitIndex: LogIndex = 0;
   lastContactUs: number;
   /** The latest heartbeat round that the follower acknowledged, and when that round began. */
   ackedRound = 0;
   ackedRoundUs: number = Number.NEGATIVE_INFINITY;
   lastResendUs: number = Number.NEGATIVE_INFINITY;
-  canRest = false;
+  canQuiesce = false;
   /** The end of the rest that the follower has accepted, and of the last one that it took. */
-  restEndUs: number = Number.NEGATIVE_INFINITY;
-  wokeUs: number = Number.NEGATIVE_INFINITY;
+  quiescenceEndUs: number = Number.NEGATIVE_INFINITY;
+  lastWakeUs: number = Number.NEGATIVE_INFINITY;
 
   constructor(id: ReplicaId, nextIndex: LogIndex, limits: RaftLimits, nowUs: number) {
     this.id = id;
@@ -55,7 +55,7 @@ export class Progress {
   }
 
   get silentSinceUs(): number {
-    return Math.max(this.lastContactUs, this.wokeUs);
+    return Math.max(this.lastContactUs, this.lastWakeUs);
   }
 
   get isPaused(): boolean {
@@ -65,7 +65,7 @@ export class Progress {
 
   /** Records that the follower holds every entry up to `index`. True when `matchIndex` grew. */
   acknowledge(index: LogIndex): boolean {
-    const isNews = index > this.matchIndex;
+    const hasAdvanced = index > this.matchIndex;
     this.matchIndex = Math.max(this.matchIndex, index);
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
     this.inflights.freeThrough(this.matchIndex);
@@ -73,7 +73,7 @@ export class Progress {
     else if (this.transfer !== null && this.matchIndex >= this.transfer.snapshot.index) {
       this.#enter('replicate', this.matchIndex + 1);
     }
-    return isNews;
+    return hasAdvanced;
   }
 
   probeFrom(nextIndex: LogIndex): void {

@@ -22,11 +22,11 @@ export function replicate(state: ReplicaState): void {
  * Sends the new commit index at once, since followers cannot apply without it and the next append
  * may be far off.
  */
-export function tellCommit(state: ReplicaState): void {
+export function broadcastCommitIndex(state: ReplicaState): void {
   for (const peer of state.peers.values()) {
     replicateTo(state, peer);
-    const held = Math.min(state.commit, peer.nextIndex - 1);
-    if (peer.state === 'replicate' && held > peer.toldCommit) sendEmpty(state, peer);
+    const followerCommit = Math.min(state.commit, peer.nextIndex - 1);
+    if (peer.state === 'replicate' && followerCommit > peer.sentCommitIndex) sendEmpty(state, peer);
   }
 }
 
@@ -34,7 +34,7 @@ export function tellCommit(state: ReplicaState): void {
  * Detects lost appends by sending an empty append after the last one. If accepted, it acknowledges
  * all earlier ones. If rejected, one was lost. Sent at most once per heartbeat interval.
  */
-export function resendWhereSilent(state: ReplicaState, peer: Progress): void {
+export function probeForLostAppends(state: ReplicaState, peer: Progress): void {
   if (state.nowUs - peer.lastResendUs < state.timing.heartbeatUs) return;
   const isBehind = peer.matchIndex < state.log.lastIndex;
   if (!isBehind && peer.state === 'replicate') return;
@@ -54,8 +54,13 @@ function sendAppend(state: ReplicaState, peer: Progress): boolean {
     offerSnapshot(state, peer);
     return false;
   }
-  const room = peer.state === 'replicate' ? peer.inflights.freeBytes : limits.messageBytes;
-  const entries = log.slice(peer.nextIndex, log.lastIndex, Math.min(room, limits.messageBytes));
+  const availableBytes =
+    peer.state === 'replicate' ? peer.inflights.freeBytes : limits.messageBytes;
+  const entries = log.slice(
+    peer.nextIndex,
+    log.lastIndex,
+    Math.min(availableBytes, limits.messageBytes),
+  );
   const lastIndex = previousIndex + entries.length;
   if (peer.state === 'replicate') {
     let bytes = 0;
@@ -65,7 +70,7 @@ function sendAppend(state: ReplicaState, peer: Progress): boolean {
   } else {
     peer.probeSent = true;
   }
-  peer.toldCommit = Math.min(state.commit, lastIndex);
+  peer.sentCommitIndex = Math.min(state.commit, lastIndex);
   const { term, commit } = state;
   const { round } = state.reads;
   state.send(
@@ -94,7 +99,7 @@ function sendEmpty(state: ReplicaState, peer: Progress): void {
     return;
   }
   if (peer.state === 'probe') peer.probeSent = true;
-  peer.toldCommit = Math.min(state.commit, previousIndex);
+  peer.sentCommitIndex = Math.min(state.commit, previousIndex);
   const { term, commit } = state;
   const message = {
     type: 'appendRequest',

@@ -4,16 +4,16 @@ import type { ReplicaState } from '../state.ts';
 import type { Input, Snapshot } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';
 
-export function snapshotTaken(
+export function onSnapshotTaken(
   state: ReplicaState,
   input: Extract<Input, { readonly type: 'snapshotTaken' }>,
 ): void {
   const { index, sizeBytes, digest } = input;
-  if (state.takingSnapshotAt === index) state.takingSnapshotAt = null;
+  if (state.pendingSnapshotIndex === index) state.pendingSnapshotIndex = null;
   const term = state.log.termAt(index);
   const isOvertaken = index <= state.snapshot.index || state.partial?.phase === 'installing';
   if (isOvertaken || term === null) {
-    discardOvertaken(state, { index, sizeBytes, digest });
+    discardSupersededSnapshot(state, { index, sizeBytes, digest });
     return;
   }
   const configuration = state.configurations.at(index);
@@ -24,16 +24,16 @@ export function snapshotTaken(
 /**
  * Discards our own snapshot, because one from the leader was installed while it was being taken.
  */
-function discardOvertaken(
+function discardSupersededSnapshot(
   state: ReplicaState,
-  taken: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
+  snapshotInfo: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
 ): void {
   // Do not discard `taken` if it is identical to a snapshot in use, because the two share a file.
   for (const used of [state.snapshot, state.partial?.snapshot]) {
-    if (used?.index === taken.index && used.digest === taken.digest) return;
+    if (used?.index === snapshotInfo.index && used.digest === snapshotInfo.digest) return;
   }
   const { configuration } = state.snapshot;
-  const snapshot = { ...taken, term: 0, configuration };
+  const snapshot = { ...snapshotInfo, term: 0, configuration };
   state.emit({ type: 'discardSnapshot', snapshot, received: false });
 }
 

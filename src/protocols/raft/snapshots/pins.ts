@@ -9,17 +9,17 @@ export function replaceSnapshot(state: ReplicaState, snapshot: Snapshot): void {
   const previous = state.snapshot;
   state.snapshot = snapshot;
   // The bootstrap snapshot at index 0 has no file.
-  if (previous.index > 0) state.pinned.push(previous);
+  if (previous.index > 0) state.pinnedSnapshots.push(previous);
   releasePinned(state);
 }
 
 export function releasePinned(state: ReplicaState): void {
-  if (state.pinned.length === 0) return;
+  if (state.pinnedSnapshots.length === 0) return;
   const sent = new Set([...state.peers.values()].map(({ transfer }) => transfer?.snapshot));
-  for (let at = state.pinned.length - 1; at >= 0; at -= 1) {
-    const snapshot = state.pinned[at];
+  for (let at = state.pinnedSnapshots.length - 1; at >= 0; at -= 1) {
+    const snapshot = state.pinnedSnapshots[at];
     if (snapshot === undefined || sent.has(snapshot) || snapshot.index > state.applied) continue;
-    state.pinned.splice(at, 1);
+    state.pinnedSnapshots.splice(at, 1);
     state.emit({ type: 'discardSnapshot', snapshot, received: false });
   }
 }

@@ -5,42 +5,44 @@
  * same.
  */
 
-import { heal } from '../damage.ts';
+import { repairLostTail } from '../damage.ts';
 import { commitTo } from '../replication/commit.ts';
-import { hearLeader } from '../replication/follower.ts';
+import { recordLeaderContact } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';
 import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../types.ts';
 import { replaceSnapshot } from './pins.ts';
 
-export function snapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
-  hearLeader(state, message.from);
+export function onSnapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
+  recordLeaderContact(state, message.from);
   const { snapshot, from, round } = message;
-  if (isHeld(state, snapshot)) return answerReceived(state, from, snapshot, round);
+  if (isAlreadyCovered(state, snapshot))
+    return replyWithReceivedBytes(state, from, snapshot, round);
   const partial = partialOf(state, snapshot) ?? beginReceiving(state, snapshot, round);
-  answer(state, from, partial.snapshot, round, partial.issuedBytes);
+  sendSnapshotReply(state, from, partial.snapshot, round, partial.issuedBytes);
 }
 
-export function snapshotChunk(state: ReplicaState, message: SnapshotChunk): void {
-  hearLeader(state, message.from);
+export function onSnapshotChunk(state: ReplicaState, message: SnapshotChunk): void {
+  recordLeaderContact(state, message.from);
   const { snapshot, from, round, offset, data } = message;
-  if (isHeld(state, snapshot)) return answerReceived(state, from, snapshot, round);
+  if (isAlreadyCovered(state, snapshot))
+    return replyWithReceivedBytes(state, from, snapshot, round);
   const partial = partialOf(state, snapshot);
-  if (partial === null) return answer(state, from, snapshot, round, 0);
+  if (partial === null) return sendSnapshotReply(state, from, snapshot, round, 0);
   const isNext = partial.phase === 'receiving' && offset === partial.issuedBytes;
   if (isNext && data.length > 0 && offset + data.length <= snapshot.sizeBytes) {
     partial.issuedBytes += data.length;
     const isComplete = partial.issuedBytes === snapshot.sizeBytes;
     state.disk.writeChunk(partial.snapshot, offset, data, state.nowUs, isComplete);
   }
-  answer(state, from, snapshot, round, partial.issuedBytes);
+  sendSnapshotReply(state, from, snapshot, round, partial.issuedBytes);
 }
 
 /** Whether our log or snapshot already covers this snapshot. */
-function isHeld(state: ReplicaState, snapshot: Snapshot): boolean {
+function isAlreadyCovered(state: ReplicaState, snapshot: Snapshot): boolean {
   return snapshot.index <= state.commit || state.log.matches(snapshot.index, snapshot.term);
 }
 
-function answerReceived(
+function replyWithReceivedBytes(
   state: ReplicaState,
   to: ReplicaId,
   { index, digest, sizeBytes }: Snapshot,
@@ -67,7 +69,7 @@ function answerReceived(
   if (isUseless && partial.phase === 'receiving') dropPartial(state);
 }
 
-function answer(
+function sendSnapshotReply(
   state: ReplicaState,
   to: ReplicaId,
   { index, digest }: Snapshot,
@@ -116,7 +118,7 @@ function beginReceiving(state: ReplicaState, snapshot: Snapshot, round: number):
     phase: 'receiving',
   };
   state.partial = partial;
-  if (snapshot.sizeBytes === 0) completed(state, snapshot);
+  if (snapshot.sizeBytes === 0) onSnapshotWritten(state, snapshot);
   return partial;
 }
 
@@ -127,7 +129,7 @@ function dropPartial(state: ReplicaState): void {
 }
 
 /** The last byte is durable, so verify the snapshot's digest. */
-export function completed(state: ReplicaState, snapshot: Snapshot): void {
+export function onSnapshotWritten(state: ReplicaState, snapshot: Snapshot): void {
   const partial = partialOf(state, snapshot);
   if (partial === null || partial.phase !== 'receiving') return;
   // This write belongs to an earlier attempt, and the transfer has restarted since.
@@ -136,14 +138,14 @@ export function completed(state: ReplicaState, snapshot: Snapshot): void {
   state.emit({ type: 'verifySnapshot', snapshot: partial.snapshot });
 }
 
-export function snapshotVerified(state: ReplicaState, digest: string, ok: boolean): void {
+export function onSnapshotVerified(state: ReplicaState, digest: string, ok: boolean): void {
   const { partial } = state;
   if (partial === null || partial.snapshot.digest !== digest || partial.phase !== 'verifying') {
     return;
   }
   const { snapshot } = partial;
   // Discard data that does not match its digest. The next offer starts from offset 0.
-  if (!ok || isHeld(state, snapshot)) return dropPartial(state);
+  if (!ok || isAlreadyCovered(state, snapshot)) return dropPartial(state);
   partial.phase = 'installing';
   state.log.reset(snapshot);
   state.disk.install(snapshot);
@@ -153,10 +155,10 @@ export function snapshotVerified(state: ReplicaState, digest: string, ok: boolea
 }
 
 /** The snapshot has durably replaced the log, so restore the state machine from it. */
-export function installed(state: ReplicaState, snapshot: Snapshot): void {
+export function onSnapshotInstalled(state: ReplicaState, snapshot: Snapshot): void {
   state.partial = null;
-  heal(state, snapshot);
+  repairLostTail(state, snapshot);
   replaceSnapshot(state, snapshot);
-  state.handed = snapshot.index;
+  state.dispatchedIndex = snapshot.index;
   state.emit({ type: 'restore', snapshot });
 }

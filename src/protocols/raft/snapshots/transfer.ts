@@ -10,7 +10,7 @@ import { releasePinned } from './pins.ts';
 /** Called when a follower needs entries that have been compacted. */
 export function offerSnapshot(state: ReplicaState, peer: Progress): void {
   if (peer.transfer === null) peer.sendSnapshot(state.snapshot, state.nowUs);
-  ask(state, peer);
+  sendOffer(state, peer);
 }
 
 /** Repeats the offer after a stall, which means that a chunk, a reply or the offer was lost. */
@@ -18,10 +18,10 @@ export function resumeTransfer(state: ReplicaState, peer: Progress): void {
   const { transfer } = peer;
   if (transfer === null) return;
   if (state.nowUs - transfer.lastSentUs < 2 * state.timing.heartbeatUs) return;
-  ask(state, peer);
+  sendOffer(state, peer);
 }
 
-function ask(state: ReplicaState, peer: Progress): void {
+function sendOffer(state: ReplicaState, peer: Progress): void {
   const { transfer } = peer;
   if (transfer === null) return;
   transfer.requestedOffset = null;
@@ -37,7 +37,7 @@ function ask(state: ReplicaState, peer: Progress): void {
 /**
  * Handles a reply by reading the next chunk. Returns true once the follower has the whole snapshot.
  */
-export function snapshotProgress(
+export function onSnapshotProgress(
   state: ReplicaState,
   peer: Progress,
   message: SnapshotReply,
@@ -70,7 +70,7 @@ function restartTransfer(state: ReplicaState, peer: Progress): void {
   releasePinned(state);
 }
 
-export function snapshotRead(
+export function onSnapshotChunkRead(
   state: ReplicaState,
   input: Extract<Input, { readonly type: 'snapshotRead' }>,
 ): void {

@@ -8,17 +8,17 @@ import type {
   StateProgress,
 } from '../../../ports/group/shared-state.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { byHash, type Report, type Surroundings, storedBytesOf } from './types.ts';
+import { indexByHash, type Report, type StateContext, storedBytesOf } from './types.ts';
 
 interface Receiver {
   progress: StateProgress;
-  heardUs: number;
-  advancedUs: number;
+  lastContactUs: number;
+  lastProgressUs: number;
   isDone: boolean;
   error: DwcpError | null;
 }
 
-const SILENT_US = 3_000_000;
+const RECEIVER_SILENCE_US = 3_000_000;
 /**
  * How long a transfer may make no progress before it is given up. An agent can restart in this
  * time.
@@ -26,25 +26,25 @@ const SILENT_US = 3_000_000;
 export const TIMEOUT_US = 30_000_000;
 
 export class Chain {
-  readonly held: ReadonlyMap<string, StateChunk>;
-  readonly #around: Surroundings;
+  readonly verifiedChunks: ReadonlyMap<string, StateChunk>;
+  readonly #context: StateContext;
   readonly #manifest: StateManifest;
   readonly #run: number;
   readonly #receivers = new Map<string, Receiver>();
 
-  constructor(around: Surroundings, manifest: StateManifest, to: readonly string[]) {
-    this.held = byHash(manifest.chunks);
-    this.#around = around;
+  constructor(context: StateContext, manifest: StateManifest, to: readonly string[]) {
+    this.verifiedChunks = indexByHash(manifest.chunks);
+    this.#context = context;
     this.#manifest = manifest;
-    this.#run = around.drawId();
-    const { nowUs } = around;
-    const totalBytes = storedBytesOf(this.held.values());
+    this.#run = context.randomId();
+    const { nowUs } = context;
+    const totalBytes = storedBytesOf(this.verifiedChunks.values());
     for (const host of to) {
       const progress = { host, heldBytes: 0, fetchedBytes: 0, totalBytes };
       this.#receivers.set(host, {
         progress,
-        heardUs: nowUs,
-        advancedUs: nowUs,
+        lastContactUs: nowUs,
+        lastProgressUs: nowUs,
         isDone: false,
         error: null,
       });
@@ -56,29 +56,29 @@ export class Chain {
    * finished are told too, so that they keep serving the hosts after them in the chain.
    */
   offer(): void {
-    const { nowUs, effects, linked } = this.#around;
+    const { nowUs, effects, linked } = this.#context;
     const { origin, name, chunks } = this.#manifest;
     let supplier = origin;
     for (const [host, receiver] of this.#receivers) {
-      if (!receiver.isDone && nowUs - receiver.advancedUs >= TIMEOUT_US)
-        receiver.error ??= stalled();
+      if (!receiver.isDone && nowUs - receiver.lastProgressUs >= TIMEOUT_US)
+        receiver.error ??= noProgressError();
       if (receiver.error !== null) continue;
       const message = { type: 'offer', name, run: this.#run, chunks, supplier } as const;
       effects.push({ type: 'needLink', peer: host }, { type: 'send', to: host, message });
-      if (linked.has(host) && nowUs - receiver.heardUs < SILENT_US) supplier = host;
+      if (linked.has(host) && nowUs - receiver.lastContactUs < RECEIVER_SILENCE_US) supplier = host;
     }
   }
 
-  hear(host: string, { name, run, heldBytes, fetchedBytes, isDone, error }: Report): void {
-    const { nowUs, effects } = this.#around;
+  receiveReport(host: string, { name, run, heldBytes, fetchedBytes, isDone, error }: Report): void {
+    const { nowUs, effects } = this.#context;
     const receiver = this.#receivers.get(host);
     if (receiver === undefined || run !== this.#run) return;
-    receiver.heardUs = nowUs;
+    receiver.lastContactUs = nowUs;
     if (receiver.isDone || receiver.error !== null) return;
     receiver.isDone = isDone;
     receiver.error = error;
     if (heldBytes > receiver.progress.heldBytes && heldBytes <= receiver.progress.totalBytes) {
-      receiver.advancedUs = nowUs;
+      receiver.lastProgressUs = nowUs;
       receiver.progress = { ...receiver.progress, heldBytes, fetchedBytes };
     }
     effects.push({ type: 'progress', name, progress: receiver.progress });
@@ -105,7 +105,7 @@ export class Chain {
   }
 }
 
-function stalled(): DwcpError {
+function noProgressError(): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', `no progress for ${TIMEOUT_US / 1e6} s`, {
     hint: 'Sending data that a program published to other hosts has stalled. Check the links with "dwcp status", then publish it again.',
   });

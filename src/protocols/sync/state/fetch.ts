@@ -5,13 +5,13 @@
  *   beginning -> fetching -> committing -> done        failed, from each of the first three
  */
 import type {
+  ChunkReceiveEvent,
   ChunkTransfer,
-  LandingEvent,
   StateChunk,
   StateManifest,
 } from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { byHash, type Offer, type Surroundings, storedBytesOf } from './types.ts';
+import { indexByHash, type Offer, type StateContext, storedBytesOf } from './types.ts';
 
 /** The most chunks in flight. */
 const WINDOW = 8;
@@ -26,80 +26,82 @@ export class Fetch {
   readonly manifest: StateManifest;
   readonly run: number;
   /** The verified chunks. Only these are served to other hosts. */
-  readonly held: Map<string, StateChunk> = new Map();
-  offeredUs = 0;
-  readonly #around: Surroundings;
+  readonly verifiedChunks: Map<string, StateChunk> = new Map();
+  lastOfferUs = 0;
+  readonly #context: StateContext;
   readonly #missing: Map<string, StateChunk>;
-  readonly #landings = new Map<ChunkTransfer, 'opening' | 'wanted' | 'verifying'>();
+  readonly #receivingTransfers = new Map<ChunkTransfer, 'opening' | 'wanted' | 'verifying'>();
   #phase: 'beginning' | 'fetching' | 'committing' | 'done' | 'failed' = 'beginning';
   #supplier: string;
   /**
    * The last forwarding host that stalled or sent a bad chunk. Chunks are then fetched from the
    * host that published them.
    */
-  #shunned: string | null = null;
-  #advancedUs: number;
+  #failedSupplier: string | null = null;
+  #lastProgressUs: number;
   #fetchedBytes = 0;
   #originFailures = 0;
   #error: DwcpError | null = null;
 
-  constructor(around: Surroundings, origin: string, { name, run, chunks, supplier }: Offer) {
+  constructor(context: StateContext, origin: string, { name, run, chunks, supplier }: Offer) {
     this.manifest = { origin, name, chunks };
     this.run = run;
-    this.#around = around;
-    this.#missing = byHash(chunks);
+    this.#context = context;
+    this.#missing = indexByHash(chunks);
     this.#supplier = supplier;
-    this.#advancedUs = around.nowUs;
-    around.effects.push({ type: 'begin', manifest: this.manifest });
+    this.#lastProgressUs = context.nowUs;
+    context.effects.push({ type: 'begin', manifest: this.manifest });
   }
 
-  offered(supplier: string): void {
-    this.offeredUs = this.#around.nowUs;
-    this.#turnTo(supplier === this.#shunned ? this.manifest.origin : supplier);
-    this.#around.effects.push({ type: 'needLink', peer: this.#supplier });
+  onOffer(supplier: string): void {
+    this.lastOfferUs = this.#context.nowUs;
+    this.#switchSupplier(supplier === this.#failedSupplier ? this.manifest.origin : supplier);
+    this.#context.effects.push({ type: 'needLink', peer: this.#supplier });
     this.#report();
   }
 
-  begun(outcome: Outcome<readonly string[]>): void {
+  onBegun(outcome: Outcome<readonly string[]>): void {
     if (!outcome.ok) return this.#fail(outcome.error);
-    for (const hash of outcome.value) this.#hold(hash);
+    for (const hash of outcome.value) this.#markVerified(hash);
     this.#phase = 'fetching';
   }
 
-  beat(): void {
+  onTick(): void {
     if (this.#phase !== 'fetching') return;
-    if (this.#around.nowUs - this.#advancedUs >= STALLED_US) this.#shun(this.#supplier);
-    for (const [transfer, stage] of this.#landings) if (stage === 'wanted') this.#want(transfer);
+    if (this.#context.nowUs - this.#lastProgressUs >= STALLED_US)
+      this.#avoidSupplier(this.#supplier);
+    for (const [transfer, stage] of this.#receivingTransfers)
+      if (stage === 'wanted') this.#requestChunk(transfer);
   }
 
-  sent(peer: string, transferId: number): void {
-    for (const [transfer, stage] of this.#landings) {
+  onChunkSent(peer: string, transferId: number): void {
+    for (const [transfer, stage] of this.#receivingTransfers) {
       if (stage !== 'wanted' || transfer.peer !== peer || transfer.transferId !== transferId)
         continue;
-      this.#landings.set(transfer, 'verifying');
-      this.#around.effects.push({ type: 'verify', transfer });
+      this.#receivingTransfers.set(transfer, 'verifying');
+      this.#context.effects.push({ type: 'verify', transfer });
     }
   }
 
-  landing(transfer: ChunkTransfer, event: LandingEvent): void {
-    if (!this.#landings.has(transfer)) return;
-    if (event.type === 'ready') return this.#want(transfer);
+  onReceiveEvent(transfer: ChunkTransfer, event: ChunkReceiveEvent): void {
+    if (!this.#receivingTransfers.has(transfer)) return;
+    if (event.type === 'ready') return this.#requestChunk(transfer);
     this.abandon((each) => each === transfer);
     const { peer, chunk } = transfer;
     if (event.type !== 'failed') {
       this.#fetchedBytes += chunk.storedBytes;
-      return this.#hold(chunk.hash);
+      return this.#markVerified(chunk.hash);
     }
-    this.#around.effects.push({ type: 'refused', peer, error: event.error });
-    if (peer !== this.manifest.origin) return this.#shun(peer);
+    this.#context.effects.push({ type: 'refused', peer, error: event.error });
+    if (peer !== this.manifest.origin) return this.#avoidSupplier(peer);
     this.#originFailures += 1;
     if (this.#originFailures > ORIGIN_FAILURES_MAX) this.#fail(event.error);
   }
 
-  committed(outcome: Outcome<void>): void {
+  onCommitted(outcome: Outcome<void>): void {
     if (!outcome.ok) return this.#fail(outcome.error);
     this.#phase = 'done';
-    this.#around.effects.push({ type: 'arrived', manifest: this.manifest });
+    this.#context.effects.push({ type: 'arrived', manifest: this.manifest });
     this.#report();
   }
 
@@ -108,56 +110,61 @@ export class Fetch {
    * to this host's store once all chunks have arrived.
    */
   advance(): void {
-    const { effects, linked, drawId } = this.#around;
+    const { effects, linked, randomId } = this.#context;
     if (this.#phase !== 'fetching') return;
     if (this.#missing.size === 0) {
       this.#phase = 'committing';
       effects.push({ type: 'commit', manifest: this.manifest });
     }
-    const coming = new Set([...this.#landings.keys()].map(({ chunk }) => chunk));
+    const coming = new Set([...this.#receivingTransfers.keys()].map(({ chunk }) => chunk));
     for (const chunk of this.#missing.values()) {
-      if (this.#landings.size >= WINDOW || !linked.has(this.#supplier)) return;
+      if (this.#receivingTransfers.size >= WINDOW || !linked.has(this.#supplier)) return;
       if (coming.has(chunk)) continue;
-      const transfer = { state: this.manifest, chunk, peer: this.#supplier, transferId: drawId() };
-      this.#landings.set(transfer, 'opening');
+      const transfer = {
+        state: this.manifest,
+        chunk,
+        peer: this.#supplier,
+        transferId: randomId(),
+      };
+      this.#receivingTransfers.set(transfer, 'opening');
       effects.push({ type: 'land', transfer });
     }
   }
 
-  abandon(isMeant: (transfer: ChunkTransfer) => boolean = () => true): void {
-    for (const transfer of [...this.#landings.keys()].filter(isMeant)) {
-      this.#landings.delete(transfer);
-      this.#around.effects.push({ type: 'close', transfer });
+  abandon(shouldAbandon: (transfer: ChunkTransfer) => boolean = () => true): void {
+    for (const transfer of [...this.#receivingTransfers.keys()].filter(shouldAbandon)) {
+      this.#receivingTransfers.delete(transfer);
+      this.#context.effects.push({ type: 'close', transfer });
     }
   }
 
-  #want(transfer: ChunkTransfer): void {
+  #requestChunk(transfer: ChunkTransfer): void {
     const { origin, name } = this.manifest;
     const { peer: to, chunk, transferId } = transfer;
-    this.#landings.set(transfer, 'wanted');
-    this.#around.effects.push({
+    this.#receivingTransfers.set(transfer, 'wanted');
+    this.#context.effects.push({
       type: 'send',
       to,
       message: { type: 'want', origin, name, hash: chunk.hash, transferId },
     });
   }
 
-  #hold(hash: string): void {
+  #markVerified(hash: string): void {
     const chunk = this.#missing.get(hash);
-    if (chunk !== undefined) this.held.set(hash, chunk);
+    if (chunk !== undefined) this.verifiedChunks.set(hash, chunk);
     this.#missing.delete(hash);
-    this.#advancedUs = this.#around.nowUs;
+    this.#lastProgressUs = this.#context.nowUs;
   }
 
-  #shun(supplier: string): void {
-    if (supplier !== this.manifest.origin) this.#shunned = supplier;
-    this.#turnTo(this.manifest.origin);
+  #avoidSupplier(supplier: string): void {
+    if (supplier !== this.manifest.origin) this.#failedSupplier = supplier;
+    this.#switchSupplier(this.manifest.origin);
   }
 
-  #turnTo(supplier: string): void {
+  #switchSupplier(supplier: string): void {
     if (supplier === this.#supplier) return;
     this.#supplier = supplier;
-    this.#advancedUs = this.#around.nowUs;
+    this.#lastProgressUs = this.#context.nowUs;
     this.abandon();
   }
 
@@ -171,11 +178,11 @@ export class Fetch {
   #report(): void {
     const { origin: to, name } = this.manifest;
     const bytes = {
-      heldBytes: storedBytesOf(this.held.values()),
+      heldBytes: storedBytesOf(this.verifiedChunks.values()),
       fetchedBytes: this.#fetchedBytes,
     };
     const end = { isDone: this.#phase === 'done', error: this.#error };
-    this.#around.effects.push({
+    this.#context.effects.push({
       type: 'send',
       to,
       message: { type: 'report', name, run: this.run, ...bytes, ...end },

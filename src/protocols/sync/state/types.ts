@@ -3,8 +3,8 @@
  * ("states") between hosts.
  */
 import type {
+  ChunkReceiveEvent,
   ChunkTransfer,
-  LandingEvent,
   StateChunk,
   StateManifest,
   StateName,
@@ -38,7 +38,7 @@ export interface Report {
   readonly error: DwcpError | null;
 }
 
-export interface Want extends StateName {
+export interface ChunkRequest extends StateName {
   readonly type: 'want';
   readonly hash: string;
   readonly transferId: number;
@@ -48,7 +48,7 @@ export interface Want extends StateName {
 export type StateMessage =
   | Offer
   | Report
-  | Want
+  | ChunkRequest
   | { readonly type: 'sent'; readonly transferId: number };
 
 export type StateInput =
@@ -72,7 +72,11 @@ export type StateInput =
       readonly manifest: StateManifest;
       readonly outcome: Outcome<void>;
     }
-  | { readonly type: 'landing'; readonly transfer: ChunkTransfer; readonly event: LandingEvent }
+  | {
+      readonly type: 'landing';
+      readonly transfer: ChunkTransfer;
+      readonly event: ChunkReceiveEvent;
+    }
   | { readonly type: 'served'; readonly transfer: ChunkTransfer };
 
 /**
@@ -98,18 +102,18 @@ export type StateEffect =
     };
 
 /** What the parts of the data distribution state machine share while it handles one input. */
-export interface Surroundings {
+export interface StateContext {
   nowUs: number;
   readonly effects: StateEffect[];
   readonly linked: Set<string>;
-  readonly drawId: () => number;
+  readonly randomId: () => number;
 }
 
 export function keyOf({ origin, name }: StateName): string {
   return `${origin}@${name}`;
 }
 
-export function byHash(chunks: readonly StateChunk[]): Map<string, StateChunk> {
+export function indexByHash(chunks: readonly StateChunk[]): Map<string, StateChunk> {
   return new Map(chunks.map((chunk) => [chunk.hash, chunk]));
 }
 

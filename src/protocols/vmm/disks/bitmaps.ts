@@ -3,13 +3,13 @@
  * a bitmap that is still recording. The home bitmap records all writes since the VM arrived on this
  * host, so that a migration back sends only the changes.
  */
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import type { BlockNode } from './block-nodes.ts';
-import { BLOCK_BYTES } from './terms.ts';
+import { BLOCK_BYTES } from './copied-disks.ts';
 
 const PREFIX = 'dwcp-';
-const HOME = `${PREFIX}home-`;
+const HOME_BITMAP_PREFIX = `${PREFIX}home-`;
 /**
  * Limits a dirty bitmap to 8 MiB of QEMU's memory. That gives one bit per 4 KiB block for disks up
  * to 256 GiB; larger disks get a coarser bitmap.
@@ -17,20 +17,20 @@ const HOME = `${PREFIX}home-`;
 const BITS_MAX = 2 ** 26;
 
 /** True for the name of a bitmap or an export that dwcp made. */
-export function isOurs(name: string): boolean {
+export function isDwcpName(name: string): boolean {
   return name.startsWith(PREFIX);
 }
 
 export function isPassBitmap(name: string): boolean {
-  return isOurs(name) && !name.startsWith(HOME);
+  return isDwcpName(name) && !name.startsWith(HOME_BITMAP_PREFIX);
 }
 
-export function passBitmap(pass: number): string {
+export function passBitmapName(pass: number): string {
   return `${PREFIX}pass-${pass}`;
 }
 
-export function homeBitmap(disk: string, epoch: number): string {
-  return `${HOME}${epoch}-${disk}`;
+export function homeBitmapName(disk: string, epoch: number): string {
+  return `${HOME_BITMAP_PREFIX}${epoch}-${disk}`;
 }
 
 export function exportName(disk: string): string {
@@ -53,14 +53,14 @@ export function mayHaveHomeBitmap(format: string): boolean {
  */
 export function recordedEpochOf(node: BlockNode, disk: string): number | null {
   for (const { name, isRecording } of node.bitmaps) {
-    const epoch = Number.parseInt(name.slice(HOME.length), 10);
-    if (name === homeBitmap(disk, epoch) && isRecording) return epoch;
+    const epoch = Number.parseInt(name.slice(HOME_BITMAP_PREFIX.length), 10);
+    if (name === homeBitmapName(disk, epoch) && isRecording) return epoch;
   }
   return null;
 }
 
 /** The arguments of `block-dirty-bitmap-add`. */
-export function newBitmap(
+export function addBitmapArguments(
   { nodeName, sizeBytes }: Pick<CopiedDisk, 'nodeName' | 'sizeBytes'>,
   name: string,
 ): QmpArguments {

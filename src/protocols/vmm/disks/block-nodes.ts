@@ -31,7 +31,7 @@ export interface NodeBitmap {
 }
 
 /** Parses QEMU's reply to `query-named-block-nodes`. */
-export function nodesIn(answer: unknown): readonly BlockNode[] {
+export function parseBlockNodes(answer: unknown): readonly BlockNode[] {
   return listOf(answer).map((node) => ({
     name: textOf(node['node-name']),
     chain: chainOf(node['image']),
@@ -43,17 +43,17 @@ export function nodesIn(answer: unknown): readonly BlockNode[] {
   }));
 }
 
-export function nodeIn(answer: unknown, name: string): BlockNode | null {
-  return nodesIn(answer).find((node) => node.name === name) ?? null;
+export function findBlockNode(answer: unknown, name: string): BlockNode | null {
+  return parseBlockNodes(answer).find((node) => node.name === name) ?? null;
 }
 
-export function removedNode(name: string): DwcpError {
+export function nodeRemovedError(name: string): DwcpError {
   const what = `a disk of the VM (QEMU block node ${name}) was removed during the migration`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate the VM again.' });
 }
 
 /** The export ids in QEMU's reply to `query-block-exports`. */
-export function exportsIn(answer: unknown): readonly string[] {
+export function parseExportIds(answer: unknown): readonly string[] {
   return listOf(answer).map(({ id }) => textOf(id));
 }
 

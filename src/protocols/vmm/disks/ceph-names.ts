@@ -52,7 +52,7 @@ export function monitorAddress(host: string, port: string): string {
 }
 
 /** An image's name for messages. QEMU's own name for a Ceph image may contain a key. */
-export function shownName(name: string): string {
+export function displayName(name: string): string {
   const ceph = cephImageOf(name);
   return ceph ? [ceph.pool, ceph.namespace, ceph.image].filter(Boolean).join('/') : name;
 }

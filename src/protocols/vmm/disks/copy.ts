@@ -4,15 +4,15 @@
  * bitmap, so only the pass after the VM is paused is exact.
  */
 import type { WantedBlocks } from '../../../ports/vmm/disk-host.ts';
-import type { OutgoingDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { OutgoingDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
-import { exportName, homeBitmap, newBitmap, passBitmap } from './bitmaps.ts';
-import { type BlockNode, exportsIn, nodeIn, removedNode } from './block-nodes.ts';
-import { notCopied, whatCopyLoses } from './selection.ts';
+import { addBitmapArguments, exportName, homeBitmapName, passBitmapName } from './bitmaps.ts';
+import { type BlockNode, findBlockNode, nodeRemovedError, parseExportIds } from './block-nodes.ts';
+import { cannotCopyError, describeCopyLoss } from './selection.ts';
 
 export type CopyTask =
   /** Sends every block that the destination's image lacks, and waits for the acknowledgement. */
@@ -83,7 +83,7 @@ export interface CopyOptions extends OutgoingDisk {
   /** The epoch under which the VM will run at the destination. */
   readonly epoch: number;
   /** Whether the link can send a memory page as a reference to an equal disk block. */
-  readonly namesPages: () => boolean;
+  readonly canSendPageReferences: () => boolean;
 }
 
 /**
@@ -91,7 +91,7 @@ export interface CopyOptions extends OutgoingDisk {
  * between polls, because QEMU's main loop makes progress during each query.
  */
 const DELETION_POLLS_MAX = 1_000;
-const AGAIN = { hint: 'Migrate the VM again.' };
+const RETRY_HINT = { hint: 'Migrate the VM again.' };
 
 export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effects[number]> {
   /** An estimate of the bytes that the current or next pass reads. */
@@ -114,22 +114,23 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   step(input: CopyInput | ProcessInput<CopyTag>): Effects {
     if (input.type === 'begin') return this.#begin(input.task);
     if (this.#phases.is('ended')) return [];
-    if (input.type === 'close') return this.#fail(migrationEnded());
+    if (input.type === 'close') return this.#fail(migrationEndedError());
     if (input.type !== 'answer') return [];
     return input.outcome.ok ? this.#advance(input.outcome.value) : this.#fail(input.outcome.error);
   }
 
   #begin(task: CopyTask): Effects {
-    if (this.#phases.is('ended')) return [{ type: 'finish', outcome: failed(migrationEnded()) }];
+    if (this.#phases.is('ended'))
+      return [{ type: 'finish', outcome: failed(migrationEndedError()) }];
     assert(this.#phases.is('idle'), 'a disk has one task at a time');
     this.#task = task;
-    if (task === 'land') return this.#land();
+    if (task === 'land') return this.#awaitWritten();
     if (task !== 'firstPass') return this.#measure();
-    const { offer, namesPages } = this.#options;
+    const { offer, canSendPageReferences } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
     // While the destination hashes its existing image, there is time to index this host's disk, so
     // that memory pages can later be sent as references to equal disk blocks.
-    const mayIndex = offer.holds === 'departure' && namesPages();
+    const mayIndex = offer.holds === 'departure' && canSendPageReferences();
     return mayIndex ? this.#export({ kind: 'index' }) : this.#awaitSurvey();
   }
 
@@ -147,24 +148,24 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       case 'mergingHomeBitmap':
         return this.#measure();
       case 'measuring':
-        return this.#withNode(answer, (node) => this.#measured(node));
+        return this.#withNode(answer, (node) => this.#onMeasured(node));
       case 'rotatingBitmaps':
-        return this.#export({ kind: 'dirty', bitmap: passBitmap(this.#pass - 1) });
+        return this.#export({ kind: 'dirty', bitmap: passBitmapName(this.#pass - 1) });
       case 'exporting':
         this.#phases.enter('reading');
         return [{ type: 'read', exportName: id, wanted: this.#wanted }];
       case 'reading':
         this.unreadBytes = 0;
         this.#deletionPolls = 0;
-        return this.#ask('deletingExport', 'block-export-del', { id, mode: 'hard' });
+        return this.#sendCommand('deletingExport', 'block-export-del', { id, mode: 'hard' });
       case 'deletingExport':
         return this.#pollDeletion();
       case 'awaitingDeletion':
-        return exportsIn(answer).includes(id) ? this.#pollDeletion() : this.#exportEnded();
+        return parseExportIds(answer).includes(id) ? this.#pollDeletion() : this.#onExportEnded();
       case 'removingBitmap':
-        return this.#passEnded();
+        return this.#endPass();
       case 'checking':
-        return this.#withNode(answer, (node) => this.#checked(node));
+        return this.#withNode(answer, (node) => this.#checkNodeCopyable(node));
       default:
         return this.#succeed();
     }
@@ -180,8 +181,8 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    * during the pass could be missed.
    */
   #addBitmap(): Effects {
-    const bitmap = newBitmap(this.#options.disk, passBitmap(this.#pass));
-    return this.#ask('addingBitmap', 'block-dirty-bitmap-add', bitmap);
+    const bitmap = addBitmapArguments(this.#options.disk, passBitmapName(this.#pass));
+    return this.#sendCommand('addingBitmap', 'block-dirty-bitmap-add', bitmap);
   }
 
   /**
@@ -191,32 +192,32 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    */
   #mergeHomeBitmap(): Effects {
     const { disk, epoch } = this.#options;
-    return this.#ask('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
+    return this.#sendCommand('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
       node: disk.nodeName,
-      target: passBitmap(this.#pass),
-      bitmaps: [homeBitmap(disk.name, epoch - 1)],
+      target: passBitmapName(this.#pass),
+      bitmaps: [homeBitmapName(disk.name, epoch - 1)],
     });
   }
 
   #measure(): Effects {
-    return this.#ask('measuring', 'query-named-block-nodes');
+    return this.#sendCommand('measuring', 'query-named-block-nodes');
   }
 
-  #measured({ bitmaps }: BlockNode): Effects {
+  #onMeasured({ bitmaps }: BlockNode): Effects {
     const { name } = this.#options.disk;
-    const bitmap = bitmaps.find((each) => each.name === passBitmap(this.#pass));
+    const bitmap = bitmaps.find((each) => each.name === passBitmapName(this.#pass));
     if (bitmap?.isRecording !== true) {
       const what = `another program disabled or removed the dirty bitmap of disk "${name}", which the migration needs to find the changed blocks`;
-      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
+      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, RETRY_HINT));
     }
     this.unreadBytes = bitmap.dirtyBytes;
     const isClean = bitmap.dirtyBytes === 0;
     if (this.#task === 'checkAllSent' && !isClean) {
       const what = `disk "${name}" was written to after the VM was paused for switchover, so its copy at the destination is out of date`;
-      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, AGAIN));
+      return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, RETRY_HINT));
     }
     if (this.#task === 'checkAllSent' || this.#task === 'measure') return this.#succeed();
-    return isClean ? this.#passEnded() : this.#rotateBitmaps();
+    return isClean ? this.#endPass() : this.#rotateBitmaps();
   }
 
   /**
@@ -225,23 +226,26 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    */
   #rotateBitmaps(): Effects {
     const { disk } = this.#options;
-    const full = { node: disk.nodeName, name: passBitmap(this.#pass) };
+    const full = { node: disk.nodeName, name: passBitmapName(this.#pass) };
     this.#pass += 1;
     const actions = [
-      { type: 'block-dirty-bitmap-add', data: newBitmap(disk, passBitmap(this.#pass)) },
+      {
+        type: 'block-dirty-bitmap-add',
+        data: addBitmapArguments(disk, passBitmapName(this.#pass)),
+      },
       { type: 'block-dirty-bitmap-disable', data: full },
     ];
-    return this.#ask('rotatingBitmaps', 'transaction', { actions });
+    return this.#sendCommand('rotatingBitmaps', 'transaction', { actions });
   }
 
   /** Exports the disk over NBD. After a failure, stopping the server removes the export. */
-  #export(wanted: WantedBlocks): Effects {
+  #export(wantedBlocks: WantedBlocks): Effects {
     const { name, nodeName } = this.#options.disk;
     const id = exportName(name);
-    const bitmaps = wanted.kind === 'dirty' ? [wanted.bitmap] : [];
-    this.#wanted = wanted;
+    const bitmaps = wantedBlocks.kind === 'dirty' ? [wantedBlocks.bitmap] : [];
+    this.#wanted = wantedBlocks;
     const args = { type: 'nbd', id, 'node-name': nodeName, name: id, bitmaps };
-    return this.#ask('exporting', 'block-export-add', args);
+    return this.#sendCommand('exporting', 'block-export-add', args);
   }
 
   /**
@@ -251,47 +255,49 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   #pollDeletion(): Effects {
     this.#deletionPolls += 1;
     if (this.#deletionPolls <= DELETION_POLLS_MAX) {
-      return this.#ask('awaitingDeletion', 'query-block-exports');
+      return this.#sendCommand('awaitingDeletion', 'query-block-exports');
     }
     const what = `timed out waiting for QEMU to remove the temporary NBD export through which the migration reads disk "${this.#options.disk.name}"`;
-    return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what, AGAIN));
+    return this.#fail(new DwcpError('ERR_DWCP_TIMEOUT', what, RETRY_HINT));
   }
 
-  #exportEnded(): Effects {
-    const wanted = this.#wanted;
-    if (wanted.kind === 'index') return this.#awaitSurvey();
-    if (wanted.kind === 'different') return this.#passEnded();
-    const bitmap = { node: this.#options.disk.nodeName, name: wanted.bitmap };
-    return this.#ask('removingBitmap', 'block-dirty-bitmap-remove', bitmap);
+  #onExportEnded(): Effects {
+    const wantedBlocks = this.#wanted;
+    if (wantedBlocks.kind === 'index') return this.#awaitSurvey();
+    if (wantedBlocks.kind === 'different') return this.#endPass();
+    const bitmap = { node: this.#options.disk.nodeName, name: wantedBlocks.bitmap };
+    return this.#sendCommand('removingBitmap', 'block-dirty-bitmap-remove', bitmap);
   }
 
   /**
    * Ends a pass over the disk by waiting for the destination's acknowledgement. The last pass skips
    * that wait, so that its blocks travel while QEMU writes the device state.
    */
-  #passEnded(): Effects {
+  #endPass(): Effects {
     return this.#task === 'lastPass'
-      ? this.#ask('checking', 'query-named-block-nodes')
-      : this.#land();
+      ? this.#sendCommand('checking', 'query-named-block-nodes')
+      : this.#awaitWritten();
   }
 
-  #checked(node: BlockNode): Effects {
-    const loss = whatCopyLoses(node);
-    return loss === null ? this.#succeed() : this.#fail(notCopied(this.#options.disk.name, loss));
+  #checkNodeCopyable(node: BlockNode): Effects {
+    const loss = describeCopyLoss(node);
+    return loss === null
+      ? this.#succeed()
+      : this.#fail(cannotCopyError(this.#options.disk.name, loss));
   }
 
-  #land(): Effects {
+  #awaitWritten(): Effects {
     this.#phases.enter('landing');
     return [{ type: 'awaitLanded' }];
   }
 
   #withNode(answer: unknown, use: (node: BlockNode) => Effects): Effects {
     const { nodeName } = this.#options.disk;
-    const node = nodeIn(answer, nodeName);
-    return node === null ? this.#fail(removedNode(nodeName)) : use(node);
+    const node = findBlockNode(answer, nodeName);
+    return node === null ? this.#fail(nodeRemovedError(nodeName)) : use(node);
   }
 
-  #ask(phase: Phase, command: string, args: QmpArguments = {}): Effects {
+  #sendCommand(phase: Phase, command: string, args: QmpArguments = {}): Effects {
     this.#phases.enter(phase);
     return [execute<CopyTag>('copy', command, args)];
   }
@@ -309,7 +315,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   }
 }
 
-export function migrationEnded(): DwcpError {
+export function migrationEndedError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_CANCELLED',
     'copying the disks of the VM was cancelled: the migration has ended, so the copy is no longer needed',

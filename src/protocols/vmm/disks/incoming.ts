@@ -10,7 +10,7 @@ import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/e
 import { protocolViolation } from '../../migration/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import type { Machine, ProcessInput } from '../machine.ts';
-import { migrationEnded } from './copy.ts';
+import { migrationEndedError } from './copy.ts';
 
 type Phase =
   | 'new'
@@ -38,7 +38,7 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 /** The answer that a caller waits for in a phase. */
-const OWED: Partial<Record<Phase, 'loaded' | 'suspended' | 'notArrived'>> = {
+const PENDING_ANSWER_BY_PHASE: Partial<Record<Phase, 'loaded' | 'suspended' | 'notArrived'>> = {
   loading: 'loaded',
   suspending: 'suspended',
   settling: 'notArrived',
@@ -120,7 +120,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'load':
         return this.#load();
       case 'arrive':
-        return this.#arrive(input.takeover);
+        return this.#handImagesToVm(input.takeover);
       case 'suspend':
         return this.#suspend();
       case 'detach':
@@ -129,15 +129,15 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
         return this.#discard();
       case 'done':
         this.#pending.delete(input.task);
-        return this.#done(input.task, input.outcome);
+        return this.#onTaskDone(input.task, input.outcome);
       default:
         return [];
     }
   }
 
-  #done(task: IncomingTask, outcome: Outcome<unknown>): Effects {
-    if (this.#phases.is('discarding')) return this.#discardGoesOn(task, outcome);
-    if (this.#phases.is('suspending')) return this.#suspendGoesOn(task, outcome);
+  #onTaskDone(task: IncomingTask, outcome: Outcome<unknown>): Effects {
+    if (this.#phases.is('discarding')) return this.#continueDiscard(task, outcome);
+    if (this.#phases.is('suspending')) return this.#continueSuspend(task, outcome);
     switch (task) {
       case 'survey':
       case 'flush':
@@ -147,7 +147,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
         if (!outcome.ok) return this.#enter('loaded', [{ type: 'notArrived', outcome }]);
         return this.#enter('arrived', [{ type: 'takeOver', takeover: this.#takeover }]);
       default:
-        return this.#phases.is('loading') ? this.#loadGoesOn(task, outcome) : [];
+        return this.#phases.is('loading') ? this.#continueLoad(task, outcome) : [];
     }
   }
 
@@ -157,17 +157,17 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     }
     return this.#phases.is('loading')
       ? []
-      : [{ type: 'loaded', outcome: failed(migrationEnded()) }];
+      : [{ type: 'loaded', outcome: failed(migrationEndedError()) }];
   }
 
-  #loadGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
+  #continueLoad(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (!outcome.ok && task !== 'addHomeBitmaps') {
       return this.#enter('ended', [{ type: 'loaded', outcome }]);
     }
     // Once QEMU has loaded the VM, add the dirty bitmaps that speed up a later migration back. They
     // must exist before the guest runs, or they would miss writes.
     if (task === 'loadMemory') return this.#run('addHomeBitmaps');
-    if (this.#awaits('loadMemory', 'addHomeBitmaps', 'closeImages')) return [];
+    if (this.#isAnyPending('loadMemory', 'addHomeBitmaps', 'closeImages')) return [];
     return this.#enter('loaded', [{ type: 'loaded', outcome: succeeded(undefined) }]);
   }
 
@@ -176,7 +176,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    * `arriving` to `here`, before the guest can write, because a later migration may overwrite an
    * image that is still marked `arriving`.
    */
-  #arrive(takeover: Takeover): Effects {
+  #handImagesToVm(takeover: Takeover): Effects {
     if (!this.#phases.is('loaded', 'arrived')) {
       const error = protocolViolation('the VM cannot run before its disks are fully copied');
       return [{ type: 'notArrived', outcome: failed(error) }];
@@ -192,16 +192,16 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    */
   #suspend(): Effects {
     if (!this.#phases.is('receiving')) {
-      return [{ type: 'suspended', outcome: failed(migrationEnded()) }];
+      return [{ type: 'suspended', outcome: failed(migrationEndedError()) }];
     }
     return this.#enter('suspending', this.#run('suspendMemory', 'closeImages'));
   }
 
-  #suspendGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
+  #continueSuspend(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     // Closing cuts a survey or a flush short, which is no failure.
     if (task !== 'suspendMemory' && task !== 'closeImages') return [];
     if (!outcome.ok) return this.#enter('ended', [{ type: 'suspended', outcome }]);
-    if (this.#awaits('suspendMemory', 'closeImages')) return [];
+    if (this.#isAnyPending('suspendMemory', 'closeImages')) return [];
     return this.#enter('ended', [{ type: 'suspended', outcome: succeeded(undefined) }]);
   }
 
@@ -211,8 +211,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    */
   #discard(): Effects {
     if (this.#phases.is('discarding')) return [];
-    const type = OWED[this.#phases.current];
-    const cancelled: Effects = type ? [{ type, outcome: failed<never>(migrationEnded()) }] : [];
+    const type = PENDING_ANSWER_BY_PHASE[this.#phases.current];
+    const cancelled: Effects = type
+      ? [{ type, outcome: failed<never>(migrationEndedError()) }]
+      : [];
     return this.#enter('discarding', [...this.#run('closeImages', 'discardMemory'), ...cancelled]);
   }
 
@@ -221,10 +223,10 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    * images recorded for reuse by a retry, because that record stores each image's final
    * modification time.
    */
-  #discardGoesOn(task: IncomingTask, outcome: Outcome<unknown>): Effects {
+  #continueDiscard(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (task === 'discardMemory')
       this.#discardOutcome = outcome.ok ? succeeded(undefined) : outcome;
-    if (this.#awaits('closeImages', 'discardMemory')) return [];
+    if (this.#isAnyPending('closeImages', 'discardMemory')) return [];
     const keeps = !this.#isDecided && this.#discardOutcome.ok;
     this.#isDecided = true;
     const answer: IncomingEffect = { type: 'discarded', outcome: this.#discardOutcome };
@@ -238,7 +240,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     return fresh.map((task) => ({ type: 'run', task }));
   }
 
-  #awaits(...tasks: readonly IncomingTask[]): boolean {
+  #isAnyPending(...tasks: readonly IncomingTask[]): boolean {
     return tasks.some((task) => this.#pending.has(task));
   }
 

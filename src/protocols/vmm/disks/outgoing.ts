@@ -9,8 +9,8 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { Phases, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { migrationStatus } from '../source/requests.ts';
-import { isOver, migrationInfo } from '../status.ts';
-import { type CopyTask, migrationEnded } from './copy.ts';
+import { isMigrationOver, migrationInfo } from '../status.ts';
+import { type CopyTask, migrationEndedError } from './copy.ts';
 
 type Phase =
   | 'opened'
@@ -40,32 +40,32 @@ type Phase =
  * The phases that follow a failure (`ended`) or an abort (`revoking`). Every phase of the copy can
  * lead to them.
  */
-const ENDS = ['ended', 'revoking'] as const;
+const FAILURE_PHASES = ['ended', 'revoking'] as const;
 const TRANSITIONS: Transitions<Phase> = {
-  opened: ['cueing', 'copyingWhole', ...ENDS],
-  cueing: ['copyingWhole', ...ENDS],
-  copyingWhole: ['round', ...ENDS],
-  round: ['measuring', ...ENDS],
-  measuring: ['betweenRounds', ...ENDS],
-  betweenRounds: ['round', 'pausing', ...ENDS],
-  pausing: ['awaitingSwitchover', 'lastPass', ...ENDS],
-  awaitingSwitchover: ['lastPass', ...ENDS],
-  lastPass: ['awaitingMemory', 'continuing', 'landing', ...ENDS],
-  awaitingMemory: ['continuing', ...ENDS],
-  continuing: ['landing', ...ENDS],
-  landing: ['copied', ...ENDS],
-  copied: ['checkingAllSent', ...ENDS],
-  checkingAllSent: ['freezing', ...ENDS],
-  freezing: ['notingDeparture', ...ENDS],
-  notingDeparture: ['departed', ...ENDS],
-  departed: [...ENDS],
+  opened: ['cueing', 'copyingWhole', ...FAILURE_PHASES],
+  cueing: ['copyingWhole', ...FAILURE_PHASES],
+  copyingWhole: ['round', ...FAILURE_PHASES],
+  round: ['measuring', ...FAILURE_PHASES],
+  measuring: ['betweenRounds', ...FAILURE_PHASES],
+  betweenRounds: ['round', 'pausing', ...FAILURE_PHASES],
+  pausing: ['awaitingSwitchover', 'lastPass', ...FAILURE_PHASES],
+  awaitingSwitchover: ['lastPass', ...FAILURE_PHASES],
+  lastPass: ['awaitingMemory', 'continuing', 'landing', ...FAILURE_PHASES],
+  awaitingMemory: ['continuing', ...FAILURE_PHASES],
+  continuing: ['landing', ...FAILURE_PHASES],
+  landing: ['copied', ...FAILURE_PHASES],
+  copied: ['checkingAllSent', ...FAILURE_PHASES],
+  checkingAllSent: ['freezing', ...FAILURE_PHASES],
+  freezing: ['notingDeparture', ...FAILURE_PHASES],
+  notingDeparture: ['departed', ...FAILURE_PHASES],
+  departed: [...FAILURE_PHASES],
   ended: ['revoking'],
   revoking: ['resuming'],
   resuming: ['cleaning', 'ended'],
   cleaning: ['aborted', 'ended'],
   aborted: [],
 };
-const AFTER_WORK = [...ENDS, 'resuming', 'cleaning', 'aborted'] as const;
+const PHASES_AFTER_COPY = [...FAILURE_PHASES, 'resuming', 'cleaning', 'aborted'] as const;
 
 /** An abort's answers have their own tag, because answers to the aborted work may still arrive. */
 export type OutgoingTag = 'work' | 'memory' | 'poll' | 'abort';
@@ -80,7 +80,7 @@ export type OutgoingEffect =
       readonly type: 'sendCue' | 'noteDeparture' | 'revokeDeparture' | 'cleanUp';
       readonly tag: OutgoingTag;
     }
-  | { readonly type: 'startNaming' | 'stopNaming' | 'closeTransfers' }
+  | { readonly type: 'startDeduplication' | 'stopDeduplication' | 'closeTransfers' }
   /** Answers a `round` or `stopAndCopy` request with the statistics of the RAM transfer. */
   | { readonly type: 'report'; readonly outcome: Outcome<RoundReport> }
   | { readonly type: 'fenced' | 'aborted'; readonly outcome: Outcome<void> };
@@ -97,14 +97,14 @@ const POLL = execute<OutgoingTag>('poll', 'query-migrate');
 
 export class OutgoingDisks implements Machine<Input, Effects[number]> {
   /** The first pass over the disks is acknowledged, so QEMU's own migration may begin. */
-  areDisksWhole = false;
+  isFirstPassAcknowledged = false;
   readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
   readonly #isSurveyed: boolean;
   readonly #holdsDevices: boolean;
   /** The type of effect that will answer the caller's pending request; null if none is pending. */
-  #owed: 'report' | 'fenced' | null = null;
+  #pendingAnswer: 'report' | 'fenced' | null = null;
   #memoryReport: RoundReport | null = null;
-  #arePassesLanded = false;
+  #arePassesWritten = false;
   #abortOutcome: Outcome<void> = succeeded(undefined);
 
   /**
@@ -119,29 +119,29 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   step(input: Input): Effects {
     if (input.type === 'abort') return this.#abort();
-    if (input.type === 'answer' && input.tag === 'abort') return this.#abortGoesOn(input.outcome);
-    if (this.#phases.is(...AFTER_WORK)) return this.#refuse(input);
+    if (input.type === 'answer' && input.tag === 'abort') return this.#continueAbort(input.outcome);
+    if (this.#phases.is(...PHASES_AFTER_COPY)) return this.#refuse(input);
     switch (input.type) {
       case 'round':
-        this.#owed = 'report';
-        if (this.areDisksWhole) return this.#round();
-        if (!this.#isSurveyed) return this.#disks('copyingWhole', 'firstPass');
+        this.#pendingAnswer = 'report';
+        if (this.isFirstPassAcknowledged) return this.#round();
+        if (!this.#isSurveyed) return this.#startDiskTask('copyingWhole', 'firstPass');
         return this.#enter('cueing', { type: 'sendCue', tag: 'work' });
       case 'stopAndCopy':
-        this.#owed = 'report';
+        this.#pendingAnswer = 'report';
         this.#memoryReport = null;
         // Stop sending memory pages as hashes of equal disk blocks. A hash that the destination
         // cannot resolve would add a round trip to the downtime.
-        return this.#enter('pausing', { type: 'stopNaming' }, memory('stopAndCopy'));
+        return this.#enter('pausing', { type: 'stopDeduplication' }, memoryRequest('stopAndCopy'));
       case 'fence':
-        this.#owed = 'fenced';
-        return this.#disks('checkingAllSent', 'checkAllSent');
+        this.#pendingAnswer = 'fenced';
+        return this.#startDiskTask('checkingAllSent', 'checkAllSent');
       case 'close':
-        return this.#fail(migrationEnded());
+        return this.#fail(migrationEndedError());
       case 'timer':
         return this.#phases.is('awaitingSwitchover') ? [POLL] : [];
       case 'event':
-        return this.#migrationChanged(migrationStatus(input.event));
+        return this.#onMigrationStatus(migrationStatus(input.event));
       case 'answer':
         if (input.tag === 'poll' && !this.#phases.is('awaitingSwitchover')) return [];
         if (!input.outcome.ok) return this.#fail(input.outcome.error);
@@ -155,62 +155,62 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   #advance(tag: OutgoingTag, answer: unknown): Effects {
     switch (this.#phases.current) {
       case 'cueing':
-        return this.#disks('copyingWhole', 'firstPass');
+        return this.#startDiskTask('copyingWhole', 'firstPass');
       case 'copyingWhole':
-        this.areDisksWhole = true;
-        return [{ type: 'startNaming' }, ...this.#round()];
+        this.isFirstPassAcknowledged = true;
+        return [{ type: 'startDeduplication' }, ...this.#round()];
       case 'round':
         if (tag === 'memory') this.#memoryReport = answer as RoundReport;
-        else this.#arePassesLanded = true;
-        if (this.#memoryReport === null || !this.#arePassesLanded) return [];
-        return this.#disks('measuring', 'measure');
+        else this.#arePassesWritten = true;
+        if (this.#memoryReport === null || !this.#arePassesWritten) return [];
+        return this.#startDiskTask('measuring', 'measure');
       case 'measuring':
         return this.#report('betweenRounds');
       case 'pausing':
         this.#memoryReport = answer as RoundReport;
-        if (!this.#holdsDevices) return this.#disks('lastPass', 'lastPass');
+        if (!this.#holdsDevices) return this.#startDiskTask('lastPass', 'lastPass');
         return this.#enter('awaitingSwitchover', POLL);
       case 'awaitingSwitchover':
-        return this.#polled(answer);
+        return this.#onPollReply(answer);
       case 'lastPass':
       case 'awaitingMemory':
         if (tag !== 'memory') return this.#continue();
         this.#memoryReport = answer as RoundReport;
         return this.#phases.is('awaitingMemory') ? this.#continue() : [];
       case 'continuing':
-        return this.#disks('landing', 'land');
+        return this.#startDiskTask('landing', 'land');
       case 'landing':
         return this.#report('copied');
       case 'checkingAllSent':
-        return this.#enter('freezing', memory('fence'));
+        return this.#enter('freezing', memoryRequest('fence'));
       case 'freezing':
         return this.#enter('notingDeparture', { type: 'noteDeparture', tag: 'work' });
       default:
-        this.#owed = null;
+        this.#pendingAnswer = null;
         return this.#enter('departed', { type: 'fenced', outcome: succeeded(undefined) });
     }
   }
 
   #round(): Effects {
     this.#memoryReport = null;
-    this.#arePassesLanded = false;
-    return [memory('round'), ...this.#disks('round', 'pass')];
+    this.#arePassesWritten = false;
+    return [memoryRequest('round'), ...this.#startDiskTask('round', 'pass')];
   }
 
   /**
    * On the direct path, the last pages are still under way when QEMU reaches `pre-switchover`. The
    * last disk pass then runs beside them, to save downtime.
    */
-  #migrationChanged(status: string | null): Effects {
+  #onMigrationStatus(status: string | null): Effects {
     if (status === 'pre-switchover' && this.#phases.is('pausing')) {
-      return this.#disks('lastPass', 'lastPass');
+      return this.#startDiskTask('lastPass', 'lastPass');
     }
     return status !== null && this.#phases.is('awaitingSwitchover') ? [POLL] : [];
   }
 
   /** Lets QEMU send the device state. Devices read memory while they load, so the pages go first. */
   #continue(): Effects {
-    if (!this.#holdsDevices) return this.#disks('landing', 'land');
+    if (!this.#holdsDevices) return this.#startDiskTask('landing', 'land');
     if (this.#memoryReport === null) return this.#enter('awaitingMemory');
     const args = { state: 'pre-switchover' };
     return this.#enter('continuing', execute<OutgoingTag>('work', 'migrate-continue', args));
@@ -221,10 +221,10 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
    * `pre-switchover`. In that state QEMU has drained its disks, still owns them, and refuses to
    * resume the VM.
    */
-  #polled(answer: unknown): Effects {
+  #onPollReply(answer: unknown): Effects {
     const info = migrationInfo(answer);
-    if (info.status === 'pre-switchover') return this.#disks('lastPass', 'lastPass');
-    if (!isOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
+    if (info.status === 'pre-switchover') return this.#startDiskTask('lastPass', 'lastPass');
+    if (!isMigrationOver(info)) return [{ type: 'setTimer', tag: 'poll', afterMs: POLL_MS }];
     const what = `QEMU's migration ended (${info.status}) before the last disk block was sent`;
     return this.#fail(
       new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -234,24 +234,24 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 
   #report(phase: Phase): Effects {
-    this.#owed = null;
+    this.#pendingAnswer = null;
     const outcome = succeeded(this.#memoryReport as RoundReport);
     return this.#enter(phase, { type: 'report', outcome });
   }
 
   #fail(error: DwcpError): Effects {
-    return this.#enter('ended', { type: 'closeTransfers' }, ...this.#failOwed(error));
+    return this.#enter('ended', { type: 'closeTransfers' }, ...this.#failPendingRequest(error));
   }
 
-  #failOwed(error: DwcpError): Effects {
-    const type = this.#owed;
-    this.#owed = null;
+  #failPendingRequest(error: DwcpError): Effects {
+    const type = this.#pendingAnswer;
+    this.#pendingAnswer = null;
     return type === null ? [] : [{ type, outcome: failed<never>(error) }];
   }
 
   /** Handles input after the migration has ended: requests fail, and late answers are dropped. */
   #refuse({ type }: Input): Effects {
-    const outcome = failed<never>(migrationEnded());
+    const outcome = failed<never>(migrationEndedError());
     if (type === 'round' || type === 'stopAndCopy') return [{ type: 'report', outcome }];
     return type === 'fence' ? [{ type: 'fenced', outcome }] : [];
   }
@@ -269,11 +269,11 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       'revoking',
       { type: 'closeTransfers' },
       revoke,
-      ...this.#failOwed(migrationEnded()),
+      ...this.#failPendingRequest(migrationEndedError()),
     );
   }
 
-  #abortGoesOn(outcome: Outcome<unknown>): Effects {
+  #continueAbort(outcome: Outcome<unknown>): Effects {
     if (this.#phases.is('revoking')) {
       // Resume the VM even if its images could not be marked as current again. The error is
       // reported at the end.
@@ -289,7 +289,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
     return this.#enter(answer.outcome.ok ? 'aborted' : 'ended', answer);
   }
 
-  #disks(phase: Phase, task: CopyTask): Effects {
+  #startDiskTask(phase: Phase, task: CopyTask): Effects {
     return this.#enter(phase, { type: 'disks', tag: 'work', task });
   }
 
@@ -299,6 +299,6 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 }
 
-function memory(request: OutgoingRequest): OutgoingEffect {
+function memoryRequest(request: OutgoingRequest): OutgoingEffect {
   return { type: 'memory', tag: 'memory', request };
 }

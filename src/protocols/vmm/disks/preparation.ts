@@ -54,7 +54,7 @@ export type PreparationEffect =
 export class DiskPreparation implements Machine<PreparationInput, PreparationEffect> {
   readonly #phases = new Phases<Phase>('the preparation of disks', TRANSITIONS, 'new');
   readonly #diskCount: number;
-  #opened = 0;
+  #openedCount = 0;
   #error: DwcpError | null = null;
 
   constructor(diskCount: number) {
@@ -74,9 +74,10 @@ export class DiskPreparation implements Machine<PreparationInput, PreparationEff
         return this.#enter('claiming', { type: 'claim' });
       case 'claiming':
       case 'opening':
-        if (this.#opened === this.#diskCount) return this.#enter('launching', { type: 'launch' });
-        this.#opened += 1;
-        return this.#enter('opening', { type: 'open', disk: this.#opened - 1 });
+        if (this.#openedCount === this.#diskCount)
+          return this.#enter('launching', { type: 'launch' });
+        this.#openedCount += 1;
+        return this.#enter('opening', { type: 'open', disk: this.#openedCount - 1 });
       case 'launching':
         return this.#enter('connecting', { type: 'connect' });
       default:

@@ -2,7 +2,7 @@
 
 export const QCOW2_HEAD_BYTES = 65_536;
 const MAGIC = 0x514649fb;
-const AT = {
+const HEADER_OFFSETS = {
   version: 4,
   backingOffset: 8,
   backingLength: 16,
@@ -36,16 +36,17 @@ export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
     );
   };
   try {
-    const isOld = view.getUint32(AT.version) < 3;
-    if (!isOld && view.getUint32(AT.features) & FEATURE_DATA_FILE)
+    const isOld = view.getUint32(HEADER_OFFSETS.version) < 3;
+    if (!isOld && view.getUint32(HEADER_OFFSETS.features) & FEATURE_DATA_FILE)
       return unchecked('an external data file');
-    const nameAt = Number(view.getBigUint64(AT.backingOffset));
-    const backingFile = nameAt === 0 ? '' : textAt(nameAt, view.getUint32(AT.backingLength));
+    const nameAt = Number(view.getBigUint64(HEADER_OFFSETS.backingOffset));
+    const backingFile =
+      nameAt === 0 ? '' : textAt(nameAt, view.getUint32(HEADER_OFFSETS.backingLength));
     if (backingFile === '') return { backingFile: null, isBackingRaw: false, problem: null };
     // A name such as `json:{...}` or `nbd://...` is no path.
     if (/^[^/]*:|\0/.test(backingFile)) return unchecked('a backing store that is not a file');
     const formats: string[] = [];
-    let at = isOld ? VERSION_2_HEADER_BYTES : view.getUint32(AT.headerLength);
+    let at = isOld ? VERSION_2_HEADER_BYTES : view.getUint32(HEADER_OFFSETS.headerLength);
     while (at < nameAt && view.getUint32(at) !== EXTENSION.end) {
       const length = view.getUint32(at + 4);
       if (view.getUint32(at) === EXTENSION.backingFormat) formats.push(textAt(at + 8, length));

@@ -15,15 +15,15 @@ import type {
   RecordedImages,
   Target,
 } from '../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isReadOnly } from './terms.ts';
+import { isReadOnly } from './copied-disks.ts';
 
 /**
  * Identifies a migration in an image's record. `epoch` is the ownership epoch that the VM gets at
  * the destination.
  */
-export type MigrationName = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
+export type MigrationIdentity = Pick<ImageRecord, 'vm' | 'migrationId' | 'epoch'>;
 
 export type RecordWrite = { readonly type: 'writeRecord'; readonly record: ImageRecord };
 export type ImageChange =
@@ -38,14 +38,18 @@ type Changes = readonly ImageChange[];
  * Reserves an image for an incoming disk, creating the file if needed. The image is recorded as
  * incomplete before the first block is written, because from then on it is inconsistent.
  */
-export function claim(target: Target, migration: MigrationName, files: ImageFacts): Changes {
+export function reserveImage(
+  target: Target,
+  migration: MigrationIdentity,
+  files: ImageFacts,
+): Changes {
   const { disk, file, holds } = target;
   if (holds === 'medium') return [];
-  if (holds !== 'zeros' || files.isDevice(file)) return [arriving(target, migration, 0)];
+  if (holds !== 'zeros' || files.isDevice(file)) return [arrivingRecord(target, migration, 0)];
   const emptied: Changes = [
     { type: 'createDirectory', vm: migration.vm },
     { type: 'createFile', file },
-    arriving(target, migration, 0),
+    arrivingRecord(target, migration, 0),
     { type: 'resizeFile', file, sizeBytes: 0 },
   ];
   if (disk.format !== 'raw') return emptied;
@@ -56,7 +60,7 @@ export function claim(target: Target, migration: MigrationName, files: ImageFact
  * Releases the image reserved for a migration that failed before any block arrived: restores its
  * previous record, or deletes it if it was new.
  */
-export function unclaim({ file, holds, record }: Target, files: ImageFacts): Changes {
+export function releaseImage({ file, holds, record }: Target, files: ImageFacts): Changes {
   if (holds === 'medium') return [];
   const forgotten: ImageChange = { type: 'removeRecord', file };
   if (holds !== 'zeros') return [record === null ? forgotten : { type: 'writeRecord', record }];
@@ -71,12 +75,12 @@ export function unclaim({ file, holds, record }: Target, files: ImageFacts): Cha
  */
 export function keepForRetry(
   target: Target,
-  migration: MigrationName,
+  migration: MigrationIdentity,
   files: ImageFacts,
   isPartial = false,
 ): Changes {
   if (target.holds === 'medium') return [];
-  const { type, record } = arriving(target, migration, files.writtenMs(target.file));
+  const { type, record } = arrivingRecord(target, migration, files.writtenMs(target.file));
   // An overwritten image of the operator's, or of an earlier stay, is not dwcp's to delete.
   const isAbandoned = isPartial && isOnlyPartial(target);
   return [{ type, record: { ...record, ...(isAbandoned && { isAbandoned }) } }];
@@ -97,12 +101,12 @@ export function dropImage(file: string): Changes {
 }
 
 /** Marks the images that the VM runs with as current. Its other images on this host stay stale. */
-export function settle(
+export function markImagesCurrent(
   vm: string,
   used: readonly string[],
   { records, files }: ImageView,
 ): readonly RecordWrite[] {
-  const unsettled = records.about(used, vm).filter(({ state }) => state !== 'here');
+  const unsettled = records.recordsOfFiles(used, vm).filter(({ state }) => state !== 'here');
   return unsettled.map((record) => {
     // For a read-only image, store the modification time now, so that a later migration can tell
     // whether the file was changed. Writable images get that time when the VM migrates away.
@@ -116,9 +120,9 @@ export function settle(
  * Marks the source's writable images as out of date, once the VM is frozen for switchover. The
  * marks must be durable before the destination may commit.
  */
-export function depart(
+export function markImagesOutdated(
   disks: readonly CopiedDisk[],
-  migration: MigrationName,
+  migration: MigrationIdentity,
   files: ImageFacts,
 ): readonly RecordWrite[] {
   return disks
@@ -133,12 +137,12 @@ export function depart(
  * Throws if one of the files lacks writes: by default, an image that its VM migrated away from or
  * that arrived only partly.
  */
-export function refuseStale(
+export function checkImagesCurrent(
   records: RecordedImages,
   used: readonly string[],
   states: readonly ImageRecord['state'][] = ['left', 'arriving'],
 ): void {
-  const stale = records.about(used).find(({ state }) => states.includes(state));
+  const stale = records.recordsOfFiles(used).find(({ state }) => states.includes(state));
   if (stale === undefined) return;
   const { file, vm, disk, state, epoch, path } = stale;
   const what =
@@ -150,9 +154,9 @@ export function refuseStale(
   });
 }
 
-function arriving(
+function arrivingRecord(
   { disk, file, label }: Target,
-  migration: MigrationName,
+  migration: MigrationIdentity,
   writtenMs: number,
 ): RecordWrite {
   const { name, format, sizeBytes } = disk;

@@ -4,14 +4,14 @@
  */
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFacts, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk, Layer, SharedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { DISKS_MAX } from '../../migration/page-space.ts';
 import { recordedEpochOf } from './bitmaps.ts';
-import { type BlockNode, type NodeImage, removedNode } from './block-nodes.ts';
+import { type BlockNode, type NodeImage, nodeRemovedError } from './block-nodes.ts';
+import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './copied-disks.ts';
 import { formatNodes } from './image-names.ts';
-import { BASES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './terms.ts';
 
 export interface Medium
   extends Pick<CopiedDisk, 'file' | 'format' | 'sizeBytes' | 'nodeName' | 'layers'> {
@@ -42,34 +42,36 @@ export interface Selection {
 
 export function selectDisks(
   { media, nodes, declared, files }: SourceMedia,
-  wishes: MigrationRequestOptions,
+  options: MigrationRequestOptions,
 ): Selection {
-  const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = wishes;
+  const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = options;
   const choices = new Map(Object.entries(diskChoices));
-  for (const name of choices.keys()) if (!media.has(name)) throw unknownDisk(name, media);
+  for (const name of choices.keys()) if (!media.has(name)) throw unknownDiskError(name, media);
   const copied: SelectedDisk[] = [];
   const shared: SharedDisk[] = [];
   for (const [name, medium] of media) {
     const { file } = medium;
     // A medium that was removed or replaced is no longer on shared storage.
-    const isThere = readPathOf(medium) === file;
-    const isProven = isThere && wishes.provenShared?.includes(file);
+    const isAtOriginalPath = readPathOf(medium) === file;
+    const isProven = isAtOriginalPath && options.provenShared?.includes(file);
     const choice = choices.get(name) ?? (isProven ? 'shared' : null);
-    if (choice === null && (policy === 'shared' || (isThere && declared.has(file)))) continue;
-    const mayBeShared = choice === null && policy === 'auto' && isThere;
+    if (choice === null && (policy === 'shared' || (isAtOriginalPath && declared.has(file))))
+      continue;
+    const mayBeShared = choice === null && policy === 'auto' && isAtOriginalPath;
     const inode = mayBeShared ? networkInodeOf(file, files) : null;
     if (choice === 'shared' || inode !== null) {
       shared.push({ file, inode });
       continue;
     }
-    if (declared.has(file) && !medium.isReadOnly) throw declaredShared(name, file);
+    if (declared.has(file) && !medium.isReadOnly) throw declaredSharedError(name, file);
     const node = nodes.find((each) => each.name === medium.nodeName);
-    if (node === undefined) throw removedNode(medium.nodeName);
-    const whyNot = whyNotCopied(medium, node, files) ?? whyNotBeside(copied, medium, files);
+    if (node === undefined) throw nodeRemovedError(medium.nodeName);
+    const obstacle =
+      copyObstacle(medium, node, files) ?? conflictWithCopiedDisks(copied, medium, files);
     // Skip a read-only medium that cannot be copied: the destination may have it under the same
     // path.
-    if (whyNot !== null && medium.isReadOnly && choice === null) continue;
-    if (whyNot !== null) throw notCopied(name, whyNot);
+    if (obstacle !== null && medium.isReadOnly && choice === null) continue;
+    if (obstacle !== null) throw cannotCopyError(name, obstacle);
     const target = choice === 'copy' ? null : choice;
     copied.push({ name, medium, node, target, mayOverwrite: overwriteDisks && target !== null });
   }
@@ -82,16 +84,16 @@ export function selectDisks(
  */
 export function filesToSample(selected: SelectedDisk): readonly string[] {
   const { medium } = selected;
-  const bases = basesOf(selected).map(({ readPath }) => readPath);
+  const bases = backingLayersOf(selected).map(({ readPath }) => readPath);
   return medium.isReadOnly ? [readPathOf(medium), ...bases] : bases;
 }
 
 export function describeDisk(
   selected: SelectedDisk,
-  likenesses: ImageFingerprints,
+  fingerprints: ImageFingerprints,
   files: ImageFacts,
 ): CopiedDisk {
-  const { medium, node, ...wishes } = selected;
+  const { medium, node, ...options } = selected;
   const { file, format, sizeBytes, nodeName, layers } = medium;
   const usedOf = (images: readonly NodeImage[]): number => {
     // A block device does not report how much of it is used, so count its full size.
@@ -104,19 +106,19 @@ export function describeDisk(
     );
   };
   return {
-    ...wishes,
+    ...options,
     format,
     sizeBytes,
     file,
     nodeName,
-    bases: basesOf(selected).flatMap(({ readPath, ...base }) => {
-      const likeness = likenesses.get(readPath);
-      return likeness === undefined ? [] : [{ ...base, likeness }];
+    bases: backingLayersOf(selected).flatMap(({ readPath, ...base }) => {
+      const fingerprint = fingerprints.get(readPath);
+      return fingerprint === undefined ? [] : [{ ...base, likeness: fingerprint }];
     }),
     usedBytes: usedOf(node.chain),
     topBytes: usedOf(node.chain.slice(0, 1)),
     clusterBytes: format === 'qcow2' ? (node.chain[0]?.clusterBytes ?? null) : null,
-    likeness: medium.isReadOnly ? (likenesses.get(readPathOf(medium)) ?? '') : null,
+    likeness: medium.isReadOnly ? (fingerprints.get(readPathOf(medium)) ?? '') : null,
     recordedEpoch: recordedEpochOf(node, selected.name),
     ...(layers !== undefined && { layers }),
   };
@@ -126,7 +128,7 @@ export function describeDisk(
  * Says what a block-level copy of the node would lose, or null. Checked again at the switchover,
  * because a snapshot may be taken at any time.
  */
-export function whatCopyLoses({ chain }: BlockNode): string | null {
+export function describeCopyLoss({ chain }: BlockNode): string | null {
   if (chain.some(isEncrypted)) return 'its copy would not be encrypted';
   if (chain[0]?.hasDataFile === true) return 'it has an external data file';
   const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
@@ -138,7 +140,7 @@ function isEncrypted(image: NodeImage): boolean {
   return image.isEncrypted || formatNodes(image.file).some(({ driver }) => driver === 'luks');
 }
 
-export function notCopied(name: string, why: string): DwcpError {
+export function cannotCopyError(name: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', `disk "${name}" cannot be copied: ${why}`, {
     hint: `If both hosts can access this disk, pass --disk ${name}=shared.`,
   });
@@ -158,7 +160,10 @@ function readPathOf({ file, layers }: Medium): string {
   return layers?.[0]?.file ?? file;
 }
 
-function basesOf({ medium, node }: SelectedDisk): readonly (Layer & { readPath: string })[] {
+function backingLayersOf({
+  medium,
+  node,
+}: SelectedDisk): readonly (Layer & { readPath: string })[] {
   const { backingFiles, layers = [] } = medium;
   // A chain with filters has fewer layers than names.
   const paths = layers.length === backingFiles.length + 1 ? layers.slice(1) : [];
@@ -174,9 +179,9 @@ function isCopiedFormat(format: string): boolean {
   return COPIED_FORMATS.some((each) => each === format);
 }
 
-function whyNotCopied(medium: Medium, node: BlockNode, files: ImageFacts): string | null {
+function copyObstacle(medium: Medium, node: BlockNode, files: ImageFacts): string | null {
   const { format, file, sizeBytes, obstacle = null } = medium;
-  const loss = whatCopyLoses(node) ?? obstacle;
+  const loss = describeCopyLoss(node) ?? obstacle;
   if (loss !== null) return loss;
   if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
   if (files.identityOf(readPathOf(medium)) === null)
@@ -185,7 +190,7 @@ function whyNotCopied(medium: Medium, node: BlockNode, files: ImageFacts): strin
   return sizeBytes > DISK_BYTES_MAX ? `its size is above ${formatBytes(DISK_BYTES_MAX)}` : null;
 }
 
-function whyNotBeside(
+function conflictWithCopiedDisks(
   copied: readonly SelectedDisk[],
   medium: Medium,
   files: ImageFacts,
@@ -200,14 +205,14 @@ function whyNotBeside(
  * A disk declared as shared must not be copied: other hosts would keep using the shared file, which
  * would lack the writes to the copy.
  */
-function declaredShared(name: string, file: string): DwcpError {
+function declaredSharedError(name: string, file: string): DwcpError {
   const what = `disk "${name}" cannot be copied: ${file} is declared shared between the hosts (--shared-disk), and other hosts would keep using the outdated original`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: 'Migrate without copying this disk. If it is not really shared, repeat "dwcp vm adopt" without that --shared-disk, and also "dwcp vm define" if the VM was defined with it.',
   });
 }
 
-function unknownDisk(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
+function unknownDiskError(name: string, media: ReadonlyMap<string, unknown>): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `the VM has no disk "${name}"`, {
     hint: `Its disks: ${[...media.keys()].join(', ') || 'none'}.`,
   });

@@ -1,8 +1,8 @@
 /** The NBD server from which dwcp reads a running QEMU's disks. QEMU allows only one such server. */
 import { DwcpError } from '../../../util/errors.ts';
-import { ask, type Dialogue } from '../dialogue.ts';
-import { isOurs, isPassBitmap } from './bitmaps.ts';
-import { exportsIn, nodesIn } from './block-nodes.ts';
+import { type Dialogue, runCommand } from '../dialogue.ts';
+import { isDwcpName, isPassBitmap } from './bitmaps.ts';
+import { parseBlockNodes, parseExportIds } from './block-nodes.ts';
 
 /**
  * Starts QEMU's NBD server on the socket `path`. Fails while another program has an export.
@@ -10,7 +10,9 @@ import { exportsIn, nodesIn } from './block-nodes.ts';
  * first.
  */
 export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> {
-  const other = exportsIn(yield* ask('query-block-exports')).find((id) => !isOurs(id));
+  const other = parseExportIds(yield* runCommand('query-block-exports')).find(
+    (id) => !isDwcpName(id),
+  );
   if (other !== undefined) {
     const what = `cannot copy the disks: QEMU is serving a disk to another program, as NBD export "${other}"`;
     throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -18,7 +20,7 @@ export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> 
     });
   }
   yield* removeLeftovers(isLeftOver);
-  yield* ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
+  yield* runCommand('nbd-server-start', { addr: { type: 'unix', data: { path } } });
 }
 
 /**
@@ -26,10 +28,12 @@ export function* startServer(path: string, isLeftOver: boolean): Dialogue<void> 
  * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
  */
 export function* removeLeftovers(isServing: boolean): Dialogue<void> {
-  if (isServing) yield* ask('nbd-server-stop');
-  for (const { name: node, bitmaps } of nodesIn(yield* ask('query-named-block-nodes'))) {
+  if (isServing) yield* runCommand('nbd-server-stop');
+  for (const { name: node, bitmaps } of parseBlockNodes(
+    yield* runCommand('query-named-block-nodes'),
+  )) {
     for (const { name } of bitmaps) {
-      if (isPassBitmap(name)) yield* ask('block-dirty-bitmap-remove', { node, name });
+      if (isPassBitmap(name)) yield* runCommand('block-dirty-bitmap-remove', { node, name });
     }
   }
 }

@@ -15,7 +15,7 @@ import { formatBytes } from '../../../util/units.ts';
 import { isOnlyPartial } from './records.ts';
 
 /** What images leave free of the data directory's file system, so that the agent can write its log. */
-const SPARE = { share: 0.1, bytesMax: 2 ** 30 };
+const SPACE_RESERVE = { share: 0.1, bytesMax: 2 ** 30 };
 
 export interface SpaceView extends ImageView {
   readonly vm: string;
@@ -35,24 +35,24 @@ interface Space {
  * Returns the partial images to delete so that the targets fit, adding up those that share a file
  * system. Throws `ERR_DWCP_NO_ROOM` if that is not enough.
  */
-export function makeRoom(targets: readonly Target[], view: SpaceView): readonly StoredRecord[] {
+export function reclaimSpace(targets: readonly Target[], view: SpaceView): readonly StoredRecord[] {
   const { files, reserved = [] } = view;
   const deleted = new Set<StoredRecord>();
   let partials: readonly StoredRecord[] | undefined;
   for (const [index, target] of targets.entries()) {
     if (!takesSpace(target, files)) continue;
     const space = spaceFor(target.file, view);
-    const neededBytes = neededOn(space, targets.slice(0, index + 1), files);
-    const reservedBytes = neededOn(space, reserved, files);
-    let roomBytes = space.freeBytes - space.spareBytes - reservedBytes;
-    if (neededBytes <= Math.max(0, roomBytes)) continue;
-    partials ??= abandoned([...targets, ...reserved], view);
-    for (const partial of partials.filter(({ file }) => isOn(space, file, files))) {
-      if (neededBytes <= roomBytes) break;
+    const neededBytes = bytesNeededOn(space, targets.slice(0, index + 1), files);
+    const reservedBytes = bytesNeededOn(space, reserved, files);
+    let availableBytes = space.freeBytes - space.spareBytes - reservedBytes;
+    if (neededBytes <= Math.max(0, availableBytes)) continue;
+    partials ??= abandonedImages([...targets, ...reserved], view);
+    for (const partial of partials.filter(({ file }) => isOnFileSystem(space, file, files))) {
+      if (neededBytes <= availableBytes) break;
       deleted.add(partial);
-      roomBytes += usedBytesOf([partial], files);
+      availableBytes += usedBytesOf([partial], files);
     }
-    if (neededBytes > roomBytes) throw noRoom(target, space, neededBytes, reservedBytes);
+    if (neededBytes > availableBytes) throw noSpaceError(target, space, neededBytes, reservedBytes);
   }
   return [...deleted];
 }
@@ -61,11 +61,11 @@ export function makeRoom(targets: readonly Target[], view: SpaceView): readonly 
 export function dataDirectorySpace(targets: readonly Target[], view: SpaceView): DiskSpace {
   const { files, records, vm, reserved = [] } = view;
   const space = spaceFor(`${records.directoryOf(vm)}/image`, view);
-  const partials = abandoned([...targets, ...reserved], view);
-  const freed = partials.filter(({ file }) => isOn(space, file, files));
-  const takenBytes = space.spareBytes + neededOn(space, reserved, files);
+  const partials = abandonedImages([...targets, ...reserved], view);
+  const freed = partials.filter(({ file }) => isOnFileSystem(space, file, files));
+  const takenBytes = space.spareBytes + bytesNeededOn(space, reserved, files);
   return {
-    neededBytes: neededOn(space, targets, files),
+    neededBytes: bytesNeededOn(space, targets, files),
     roomBytes: Math.max(0, space.freeBytes + usedBytesOf(freed, files) - takenBytes),
   };
 }
@@ -74,7 +74,7 @@ export function dataDirectorySpace(targets: readonly Target[], view: SpaceView):
  * Throws if an image has grown from `usedBytes` while half of the agent's own space is gone. The
  * guest may write more than was reserved, compressed images expand, and other programs write too.
  */
-export function refuseStarving(target: Target, usedBytes: number, view: SpaceView): void {
+export function checkAgentSpaceReserve(target: Target, usedBytes: number, view: SpaceView): void {
   if (!takesSpace(target, view.files)) return;
   const { directory, freeBytes, spareBytes } = spaceFor(target.file, view);
   if (freeBytes >= spareBytes / 2 || usedBytesOf([target], view.files) <= usedBytes) return;
@@ -83,7 +83,7 @@ export function refuseStarving(target: Target, usedBytes: number, view: SpaceVie
 }
 
 /** Whether the partial image of a failed migration takes more space than it leaves to others. */
-export function isCrowding(target: Target, view: SpaceView): boolean {
+export function isPartialImageTooLarge(target: Target, view: SpaceView): boolean {
   if (!isOnlyPartial(target) || !takesSpace(target, view.files)) return false;
   const { freeBytes, spareBytes } = spaceFor(target.file, view);
   return usedBytesOf([target], view.files) > freeBytes - spareBytes;
@@ -94,33 +94,37 @@ export function usedBytesOf(images: readonly { file: string }[], files: ImageFac
 }
 
 /** The partial images in the data directory that nobody has touched since, oldest first. */
-function abandoned(inUse: readonly Target[], { files, records }: SpaceView): StoredRecord[] {
+function abandonedImages(inUse: readonly Target[], { files, records }: SpaceView): StoredRecord[] {
   const used = new Set(inUse.map(({ file }) => files.identityOf(file)));
   return records
     .all()
     .filter(({ vm, file, state, isAbandoned, identity, writtenMs }) => {
       const isOurs = state === 'arriving' && file.startsWith(`${records.directoryOf(vm)}/`);
       if (!isOurs || !isAbandoned || used.has(identity)) return false;
-      const found = files.identityOf(file) === identity ? files.inspect(file) : null;
-      return found?.isBusy === false && found.writtenMs === writtenMs;
+      const imageInfo = files.identityOf(file) === identity ? files.inspect(file) : null;
+      return imageInfo?.isBusy === false && imageInfo.writtenMs === writtenMs;
     })
     .sort((a, b) => a.writtenMs - b.writtenMs);
 }
 
 function spaceFor(file: string, { files, records, vm }: SpaceView): Space {
   const { sizeBytes, ...space } = files.freeSpaceFor(file);
-  const isAgents = isOn(space, records.directoryOf(vm), files);
-  const spareBytes = Math.min(SPARE.bytesMax, Math.ceil(sizeBytes * SPARE.share));
+  const isAgents = isOnFileSystem(space, records.directoryOf(vm), files);
+  const spareBytes = Math.min(SPACE_RESERVE.bytesMax, Math.ceil(sizeBytes * SPACE_RESERVE.share));
   return { ...space, spareBytes: isAgents ? spareBytes : 0 };
 }
 
-function isOn({ fileSystem }: Pick<Space, 'fileSystem'>, file: string, files: ImageFacts): boolean {
+function isOnFileSystem(
+  { fileSystem }: Pick<Space, 'fileSystem'>,
+  file: string,
+  files: ImageFacts,
+): boolean {
   return files.freeSpaceFor(file).fileSystem === fileSystem;
 }
 
-function neededOn(space: Space, targets: readonly Target[], files: ImageFacts): number {
+function bytesNeededOn(space: Space, targets: readonly Target[], files: ImageFacts): number {
   return targets
-    .filter((target) => takesSpace(target, files) && isOn(space, target.file, files))
+    .filter((target) => takesSpace(target, files) && isOnFileSystem(space, target.file, files))
     .reduce((sum, target) => sum + missingBytes(target, files), 0);
 }
 
@@ -135,11 +139,17 @@ function missingBytes(target: Target, files: ImageFacts): number {
   return Math.max(0, wantedBytes - usedBytesOf([target], files));
 }
 
-function noRoom(target: Target, space: Space, neededBytes: number, reserved: number): DwcpError {
+function noSpaceError(
+  target: Target,
+  space: Space,
+  neededBytes: number,
+  reserved: number,
+): DwcpError {
   const { directory, freeBytes, spareBytes } = space;
   const others = reserved > 0 ? `, and other migrations need ${formatBytes(reserved)} of that` : '';
-  const own = spareBytes > 0 ? `; the agent keeps ${formatBytes(spareBytes)} for its own data` : '';
-  const what = `not enough disk space on the destination: with disk "${target.disk.name}" the VM needs ${formatBytes(neededBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free${others}${own}`;
+  const reserveText =
+    spareBytes > 0 ? `; the agent keeps ${formatBytes(spareBytes)} for its own data` : '';
+  const what = `not enough disk space on the destination: with disk "${target.disk.name}" the VM needs ${formatBytes(neededBytes)} in ${directory}, where ${formatBytes(freeBytes)} are free${others}${reserveText}`;
   return new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: hintFor(target) });
 }
 

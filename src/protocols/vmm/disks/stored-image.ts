@@ -2,7 +2,7 @@
  * Finds what to copy for a drive: the image below its filters. The destination puts the same filters
  * on the copy.
  */
-import type { Layer } from '../../../ports/vmm/disk-terms.ts';
+import type { Layer } from '../../../ports/vmm/disk-parameters.ts';
 import type { BlockNode, NodeImage } from './block-nodes.ts';
 import { FILE_DRIVERS, FILTERS, formatNodes, imageFile } from './image-names.ts';
 import type { Medium } from './selection.ts';
@@ -40,7 +40,7 @@ export function storedImage(
           nodeName: node.name,
           backingFiles: backing.map((each) => files.resolve(each.file)),
         };
-  return { ...stored, ...reopening(node.chain, files) };
+  return { ...stored, ...reopenInstructions(node.chain, files) };
 }
 
 function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | undefined {
@@ -49,20 +49,20 @@ function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | un
   // A raw node may show only a part of its file. The whole file is copied, so the offset stays right.
   const isRaw = formatOf(image) === 'raw';
   if (!isRaw && image === top.chain[0]) return top;
-  const found = nodes.filter(({ chain: [own] }) =>
+  const matchingNodes = nodes.filter(({ chain: [topImage] }) =>
     isRaw
-      ? FILE_DRIVERS.has(own?.format) && own?.file === imageFile(image.file)
-      : own?.format === image.format && own.file === image.file,
+      ? FILE_DRIVERS.has(topImage?.format) && topImage?.file === imageFile(image.file)
+      : topImage?.format === image.format && topImage.file === image.file,
   );
   // Of two nodes on one file, only one would see the guest's writes.
-  return found.length === 1 ? found[0] : undefined;
+  return matchingNodes.length === 1 ? matchingNodes[0] : undefined;
 }
 
 /**
  * The copy is verified by opening the source's image again. This says how, if the image's name and
  * header no longer lead to the files that QEMU has open.
  */
-function reopening(
+function reopenInstructions(
   chain: readonly NodeImage[],
   { resolve, lost }: SourceFiles,
 ): Pick<Medium, 'layers' | 'obstacle'> {
@@ -70,8 +70,9 @@ function reopening(
   const paths = images.map((image) => resolve(imageFile(image.file)));
   const namesBacking = images.some((image) => 'backing' in (formatNodes(image.file)[0] ?? {}));
   if (!namesBacking && !paths.some((path) => lost.has(path))) return {};
-  const gone = paths.find((path) => lost.get(path) === null);
-  if (gone !== undefined) return { obstacle: `${gone} was renamed or replaced while the VM ran` };
+  const lostPath = paths.find((path) => lost.get(path) === null);
+  if (lostPath !== undefined)
+    return { obstacle: `${lostPath} was renamed or replaced while the VM ran` };
   if (!images.slice(1).every(isWhole)) return { obstacle: 'it uses only a part of a backing file' };
   const layers = images.map((image, at): Layer => {
     const path = paths[at] as string;

@@ -14,23 +14,23 @@ import type {
 import type {
   CopiedDisk,
   DiskOffer,
-  Holding,
+  ExistingContent,
   IncomingDisk,
   SharedDisk,
-} from '../../../ports/vmm/disk-terms.ts';
+} from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import {
-  anotherTarget,
-  isLeftDevice,
   isPartlyCopiedDevice,
+  isUnchangedFormerDevice,
   objectionToOverwrite,
   objectionToUse,
+  otherTargetHint,
   type TargetEvidence,
 } from '../../volumes/overwrite.ts';
-import type { MigrationName } from './records.ts';
-import { makeRoom, type SpaceView } from './space.ts';
-import { isReadOnly } from './terms.ts';
+import { isReadOnly } from './copied-disks.ts';
+import type { MigrationIdentity } from './records.ts';
+import { reclaimSpace, type SpaceView } from './space.ts';
 
 /**
  * For estimating qcow2 metadata. A cluster's table entries take 10 bytes; the other 6 and the spare
@@ -38,7 +38,7 @@ import { isReadOnly } from './terms.ts';
  */
 const QCOW2 = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
-export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
+export interface TargetContext extends SpaceView, Pick<MigrationIdentity, 'epoch'> {
   /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
   readonly resumes?: string | null;
   /** Whether a disk keeps its path by default, instead of going to the data directory. */
@@ -49,13 +49,13 @@ export interface Arrival extends SpaceView, Pick<MigrationName, 'epoch'> {
   readonly evidence: ReadonlyMap<string, TargetEvidence>;
 }
 
-type Places = Pick<Arrival, 'files' | 'records' | 'vm' | 'keepsPaths'>;
+type TargetPathContext = Pick<TargetContext, 'files' | 'records' | 'vm' | 'keepsPaths'>;
 
 /**
  * Verifies that this host sees the same file as the source. A replica may have the same inode, but
  * not the lock that the source QEMU holds.
  */
-export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): void {
+export function verifyShared({ file, inode }: SharedDisk, files: ImageFacts): void {
   if (inode === null) return;
   if (files.inodeOf(file) === inode && files.inspect(file)?.isBusy === true) return;
   const what = `cannot treat the disk as shared storage: ${file} is on a network file system, but the destination does not see the file that the VM has open (there, that path is missing, is another file, or does not show the source QEMU's file lock)`;
@@ -68,38 +68,44 @@ export function proveShared({ file, inode }: SharedDisk, files: ImageFacts): voi
  * The paths to check on this host for identical files that need not be copied: the source's path of
  * a read-only image, and those of the disk's backing files.
  */
-export function filesToLookFor(disk: CopiedDisk): readonly string[] {
+export function listReusableFileCandidates(disk: CopiedDisk): readonly string[] {
   const medium = isReadOnly(disk) && disk.target === null ? [disk.file] : [];
   return [...medium, ...disk.bases.map(({ file }) => file)];
 }
 
-export function lookFor(
+export function matchLocalFiles(
   disk: CopiedDisk,
   found: ImageFingerprints,
   records: RecordedImages,
 ): IncomingDisk {
   // A local file can be reused if its fingerprint matches and dwcp has no record of it. An image
   // with a record came from a migration, and a later migration may overwrite it.
-  const isHere = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
-    found.get(file) === likeness && records.about([file]).length === 0;
-  const hasMedium = disk.target === null && isHere(disk);
-  return { disk, base: disk.bases.find(isHere) ?? null, hasMedium };
+  const hasMatchingFile = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
+    found.get(file) === likeness && records.recordsOfFiles([file]).length === 0;
+  const hasMedium = disk.target === null && hasMatchingFile(disk);
+  return { disk, base: disk.bases.find(hasMatchingFile) ?? null, hasMedium };
 }
 
 /**
  * Chooses the image that will receive each disk. Throws `ERR_DWCP_LOCAL_DISK` if a path is
  * unsuitable, or `ERR_DWCP_NO_ROOM` if space is short.
  */
-export function chooseTargets(disks: readonly IncomingDisk[], arrival: Arrival): readonly Target[] {
+export function chooseTargets(
+  disks: readonly IncomingDisk[],
+  arrival: TargetContext,
+): readonly Target[] {
   const { files } = arrival;
   const targets = disks.map((incoming) => chooseTarget(incoming, arrival));
-  const taken = new Set(disks.flatMap(({ base }) => (base ? files.placeOf(base.file) : [])));
+  const usedPlaces = new Set(
+    disks.flatMap(({ base }) => (base ? files.identityOrRealPathOf(base.file) : [])),
+  );
   for (const { disk, file } of targets.filter(({ hasMedium }) => !hasMedium)) {
-    const place = files.placeOf(file);
-    if (taken.has(place)) throw unfit(disk, file, 'another image of this VM uses that path');
-    taken.add(place);
+    const place = files.identityOrRealPathOf(file);
+    if (usedPlaces.has(place))
+      throw unsuitableTargetError(disk, file, 'another image of this VM uses that path');
+    usedPlaces.add(place);
   }
-  makeRoom(targets, arrival);
+  reclaimSpace(targets, arrival);
   return targets;
 }
 
@@ -124,19 +130,21 @@ export function offerOf(
   return { file: target.file, holds, isSurveyed, secret: image.secret };
 }
 
-export function targetFile({ disk, hasMedium }: IncomingDisk, places: Places): string {
-  return disk.target ?? (places.keepsPaths || hasMedium ? disk.file : usualFile(disk, places));
+export function targetFile({ disk, hasMedium }: IncomingDisk, places: TargetPathContext): string {
+  return (
+    disk.target ?? (places.keepsPaths || hasMedium ? disk.file : defaultTargetFile(disk, places))
+  );
 }
 
-function chooseTarget(incoming: IncomingDisk, arrival: Arrival): Target {
+function chooseTarget(incoming: IncomingDisk, arrival: TargetContext): Target {
   const { files, records } = arrival;
   const { disk, hasMedium } = incoming;
   const file = targetFile(incoming, arrival);
   const label = arrival.evidence.get(file)?.found.label;
   const place = { ...incoming, file, label, isOversized: isOversized(file, disk, files) };
   if (hasMedium) return { ...place, holds: 'medium', record: null };
-  const [record = null] = records.about([file]);
-  return { ...place, record, holds: holdingOf(disk, file, record, arrival) };
+  const [record = null] = records.recordsOfFiles([file]);
+  return { ...place, record, holds: existingContentOf(disk, file, record, arrival) };
 }
 
 /** Whether the guest would see its disk grow if it got the whole of `file`. */
@@ -149,7 +157,10 @@ export function isOversized(
   return disk.format === 'raw' && deviceBytes > disk.sizeBytes;
 }
 
-function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Places): string {
+function defaultTargetFile(
+  { name, format }: CopiedDisk,
+  { files, records, vm }: TargetPathContext,
+): string {
   const directory = records.directoryOf(vm);
   const last = records.of(vm).find(({ file, ...record }) => {
     // Do not reuse the path of a read-only image that the operator chose, outside dwcp's directory.
@@ -160,39 +171,42 @@ function usualFile({ name, format }: CopiedDisk, { files, records, vm }: Places)
   return last?.file ?? `${directory}/${name}.${format}`;
 }
 
-function holdingOf(
+function existingContentOf(
   disk: CopiedDisk,
   file: string,
   record: StoredRecord | null,
-  arrival: Arrival,
-): Holding {
+  arrival: TargetContext,
+): ExistingContent {
   const { files, vm, epoch, resumes, keepsPaths = false } = arrival;
   const found = files.inspect(file);
   if (found === null) {
-    const whyNot = files.whyNoPlace(file, keepsPaths || disk.target !== null);
-    if (whyNot !== null) throw unfit(disk, file, whyNot);
+    const pathObstacle = files.pathObstacle(file, keepsPaths || disk.target !== null);
+    if (pathObstacle !== null) throw unsuitableTargetError(disk, file, pathObstacle);
     return 'zeros';
   }
   // The earlier attempt's QEMU has the image open, but never ran and so never wrote to it.
   const isResumed = record?.state === 'arriving' && record.migrationId === resumes;
-  if (found.isBusy && !isResumed) throw unfit(disk, file, 'a process uses it, or it is mounted');
+  if (found.isBusy && !isResumed)
+    throw unsuitableTargetError(disk, file, 'a process uses it, or it is mounted');
   const evidence = arrival.evidence.get(file);
-  if (evidence === undefined) throw unfit(disk, file, 'it changed while it was being examined');
+  if (evidence === undefined)
+    throw unsuitableTargetError(disk, file, 'it changed while it was being examined');
   const inUse = objectionToUse(disk, evidence);
-  if (inUse !== null) throw unfit(disk, file, inUse.why, inUse.hint);
+  if (inUse !== null) throw unsuitableTargetError(disk, file, inUse.why, inUse.hint);
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
     const hint = `Name another target. If that disk is no longer needed, remove ${record.path}.`;
-    throw unfit(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
+    throw unsuitableTargetError(disk, file, `it is disk "${record.disk}" of "${record.vm}"`, hint);
   }
   if (found.fileBytes === 0 && !found.isDevice) return 'zeros';
-  const whyForeign = whyNotOurs(found, record);
+  const whyForeign = foreignImageReason(found, record);
   if (whyForeign !== null) {
-    const misfit = mismatchOf(disk, found);
-    if (misfit !== null) throw unfit(disk, file, misfit);
+    const mismatch = mismatchOf(disk, found);
+    if (mismatch !== null) throw unsuitableTargetError(disk, file, mismatch);
     const isOurDevice =
       found.isDevice &&
       record !== null &&
-      (record.migrationId === arrival.migrationId || isLeftDevice(disk, record, evidence));
+      (record.migrationId === arrival.migrationId ||
+        isUnchangedFormerDevice(disk, record, evidence));
     if (!isOurDevice) checkOverwrite({ disk, file, record }, evidence, whyForeign);
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
@@ -210,18 +224,24 @@ function checkOverwrite(
   whyForeign: string,
 ): void {
   const isRetry = record !== null && isPartlyCopiedDevice(record, evidence);
-  const doubt = isRetry ? null : objectionToOverwrite(disk, evidence);
-  if (doubt !== null && (disk.mayOverwrite || evidence.samples !== null))
-    throw unfit(disk, file, doubt.why, doubt.hint);
+  const objection = isRetry ? null : objectionToOverwrite(disk, evidence);
+  if (objection !== null && (disk.mayOverwrite || evidence.samples !== null))
+    throw unsuitableTargetError(disk, file, objection.why, objection.hint);
   if (disk.mayOverwrite) return;
   // Hints are followed unread, so they offer to overwrite only what holds nobody's data.
-  if (!isRetry && evidence.samples?.isBlank !== true) throw unfit(disk, file, whyForeign);
+  if (!isRetry && evidence.samples?.isBlank !== true)
+    throw unsuitableTargetError(disk, file, whyForeign);
   const state = isRetry ? 'An earlier copy of this disk to it failed' : 'It reads blank';
   const choice = shellQuote(`${disk.name}=${file}`);
-  throw unfit(disk, file, whyForeign, `${state}. To use it: --disk ${choice} --overwrite`);
+  throw unsuitableTargetError(
+    disk,
+    file,
+    whyForeign,
+    `${state}. To use it: --disk ${choice} --overwrite`,
+  );
 }
 
-function whyNotOurs(
+function foreignImageReason(
   { isDevice, writtenMs }: FoundImage,
   record: StoredRecord | null,
 ): string | null {
@@ -245,8 +265,8 @@ function mismatchOf(disk: CopiedDisk, found: FoundImage): string | null {
   if (format === 'qcow2' && found.qcow2?.snapshots !== 0) return 'it has internal snapshots';
   const sizeBytes = sizeOf(disk, found);
   if (sizeBytes === disk.sizeBytes) return null;
-  const how = sizeBytes < disk.sizeBytes ? 'small' : 'large';
-  return `it is too ${how}, with ${sizeBytes} bytes for a disk of ${disk.sizeBytes}`;
+  const sizeWord = sizeBytes < disk.sizeBytes ? 'small' : 'large';
+  return `it is too ${sizeWord}, with ${sizeBytes} bytes for a disk of ${disk.sizeBytes}`;
 }
 
 function sizeOf({ format }: CopiedDisk, { fileBytes, qcow2 }: FoundImage): number {
@@ -262,7 +282,12 @@ function deviceBytesFor(disk: CopiedDisk): number {
   return (data + tables + QCOW2.spareClusters) * clusterBytes;
 }
 
-function unfit(disk: CopiedDisk, file: string, why: string, hint = anotherTarget(disk)): DwcpError {
+function unsuitableTargetError(
+  disk: CopiedDisk,
+  file: string,
+  why: string,
+  hint = otherTargetHint(disk),
+): DwcpError {
   const what = `disk "${disk.name}" cannot be written to ${file}: ${why}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint });
 }

@@ -1,36 +1,36 @@
 /** The disks that a VM writes to, in a form that can be compared between VMs of any kind. */
 import type { WrittenDisk } from '../../../ports/vmm/disk-images.ts';
 
-export type DiskPlace = Omit<WrittenDisk, 'isShareable'>;
+export type DiskLocation = Omit<WrittenDisk, 'isShareable'>;
 
 const LOOPBACK = /^(?:localhost|127\.|\[?::1\b)/;
-const USUAL_PORT = /:(?:3260|3300|6789|10809|24007)$/;
+const DEFAULT_PORT_PATTERN = /:(?:3260|3300|6789|10809|24007)$/;
 
-export function networkPlace(
+export function networkDiskLocation(
   protocol: string,
   name: string,
   servers: readonly string[],
-): DiskPlace {
+): DiskLocation {
   return {
     location: `${protocol}:${name}`,
-    servers: servers.map((server) => server.replace(USUAL_PORT, '')),
+    servers: servers.map((server) => server.replace(DEFAULT_PORT_PATTERN, '')),
     isShared: !servers.some((server) => LOOPBACK.test(server)),
   };
 }
 
 /** Reads QEMU's name for an image. Null if it does not tell where the data is. */
-export function placeOf(file: string, isShared: boolean): DiskPlace | null {
+export function diskLocationOf(file: string, isShared: boolean): DiskLocation | null {
   if (/^\/(?!dev\/(?:null$|zero$|fdset\/))/.test(file))
     return { location: file.replace(/\/(?:\.?\/)+/g, '/'), servers: [], isShared };
   const image = /^rbd:([^:]+)/.exec(file)?.[1];
-  if (image !== undefined) return networkPlace('rbd', image, []);
+  if (image !== undefined) return networkDiskLocation('rbd', image, []);
   const [, protocol, server, name = ''] =
     /^(\w+):\/\/(?:[^@/]*@)?([^/]+)\/?([^?]*)/.exec(file) ?? [];
-  return protocol && server ? networkPlace(protocol, name, [server]) : null;
+  return protocol && server ? networkDiskLocation(protocol, name, [server]) : null;
 }
 
 /** The first of `own` that must not be opened while another VM writes to `others`. */
-export function contestedDisk(
+export function findConflictingDisk(
   own: readonly WrittenDisk[],
   others: readonly WrittenDisk[],
   isSameHost: boolean,
@@ -42,7 +42,7 @@ export function contestedDisk(
   );
 }
 
-function isSameDisk(one: DiskPlace, other: DiskPlace, isSameHost: boolean): boolean {
+function isSameDisk(one: DiskLocation, other: DiskLocation, isSameHost: boolean): boolean {
   if (one.location !== other.location || !(isSameHost || one.isShared || other.isShared))
     return false;
   if (one.servers.length === 0 || other.servers.length === 0) return true;

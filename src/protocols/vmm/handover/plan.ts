@@ -4,9 +4,9 @@ import type { HandoverSteps } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Fields, fieldsOf, textOf } from '../answers.ts';
 import type { Dialogue } from '../dialogue.ts';
-import { shownName } from '../disks/ceph-names.ts';
+import { displayName } from '../disks/ceph-names.ts';
 import { FILE_DRIVERS, imageFile } from '../disks/image-names.ts';
-import { TEMPORARY } from '../open-images.ts';
+import { TEMPORARY_OVERLAY } from '../open-images.ts';
 import { findLocks, readNodes } from './rbd.ts';
 
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
@@ -52,7 +52,7 @@ function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly s
   return nodes
     .filter(({ drv }) => FILE_DRIVERS.has(drv))
     .map(({ file }) => facts.resolve(imageFile(textOf(file))))
-    .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY.test(file));
+    .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY.test(file));
 }
 
 function refuseClientCaches(vm: string, unflushed: readonly Fields[]): void {
@@ -60,7 +60,7 @@ function refuseClientCaches(vm: string, unflushed: readonly Fields[]): void {
     .filter(isWritable)
     .find(({ drv, cache }) => CACHING_CLIENTS.has(drv) && fieldsOf(cache)['direct'] !== true);
   if (node === undefined) return;
-  const what = `cannot migrate "${vm}": QEMU caches its writes to ${shownName(textOf(node['file']))} and never flushes them (cache=unsafe), so the destination would read stale data`;
+  const what = `cannot migrate "${vm}": QEMU caches its writes to ${displayName(textOf(node['file']))} and never flushes them (cache=unsafe), so the destination would read stale data`;
   const hint = 'Set cache=none or cache=writeback for that disk, and restart the VM.';
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }

@@ -3,13 +3,18 @@
  * it first writes, and an idle guest may do so after the source is gone. So dwcp writes zero bytes.
  */
 import { type Fields, fieldsOf, listOf, textOf } from '../answers.ts';
-import { ask, askAll, command, type Dialogue, offer } from '../dialogue.ts';
-import { shownName } from '../disks/ceph-names.ts';
+import { command, type Dialogue, runCommand, runCommands, tryCommands } from '../dialogue.ts';
+import { displayName } from '../disks/ceph-names.ts';
 
 /** Other drivers complete an empty write without telling the node below. So does detect-zeroes. */
-const TRANSPARENT: ReadonlySet<unknown> = new Set(['rbd', 'raw', 'throttle', 'copy-on-read']);
+const PASS_THROUGH_DRIVERS: ReadonlySet<unknown> = new Set([
+  'rbd',
+  'raw',
+  'throttle',
+  'copy-on-read',
+]);
 /** A drive's name or a device's path, which becomes part of a monitor command. */
-const DRIVE = /^[\w/][\w/.[\]-]*$/;
+const DRIVE_NAME_PATTERN = /^[\w/][\w/.[\]-]*$/;
 
 export interface RbdLock {
   readonly image: string;
@@ -18,43 +23,45 @@ export interface RbdLock {
 }
 
 export function* readNodes(): Dialogue<readonly Fields[]> {
-  return listOf(yield* ask('query-named-block-nodes', { flat: true }));
+  return listOf(yield* runCommand('query-named-block-nodes', { flat: true }));
 }
 
 export function* findLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[]> {
   const images = nodes.filter(({ drv, ro }) => drv === 'rbd' && ro === false);
   if (images.length === 0) return [];
-  const drives = listOf(yield* ask('query-blockstats'));
-  const reaches = (entry: Fields, image: Fields): boolean => {
+  const drives = listOf(yield* runCommand('query-blockstats'));
+  const leadsToImage = (entry: Fields, image: Fields): boolean => {
     const node = nodes.find((each) => each['node-name'] === entry['node-name']);
     if (node === undefined || !passesEmptyWrites(node)) return false;
     // QEMU's statistics call the node below the "parent".
-    return node === image || ('parent' in entry && reaches(fieldsOf(entry['parent']), image));
+    return node === image || ('parent' in entry && leadsToImage(fieldsOf(entry['parent']), image));
   };
   return images.map((image) => ({
-    image: shownName(textOf(image['file'])),
-    drive: driveOf(drives.find((drive) => reaches(drive, image)) ?? {}),
+    image: displayName(textOf(image['file'])),
+    drive: driveOf(drives.find((drive) => leadsToImage(drive, image)) ?? {}),
   }));
 }
 
 /** Starts an empty write on each RBD drive, and returns their locks. This host must own the VM. */
 export function* requestLocks(): Dialogue<readonly RbdLock[]> {
-  const runs = fieldsOf(yield* ask('query-status'))['running'] === true;
+  const runs = fieldsOf(yield* runCommand('query-status'))['running'] === true;
   // QEMU aborts on a write to an inactive node. Before version 10, only resuming activates them.
-  const [isActive] = runs ? [true] : yield* offer(command('blockdev-set-active', { active: true }));
+  const [isActive] = runs
+    ? [true]
+    : yield* tryCommands(command('blockdev-set-active', { active: true }));
   if (!isActive) return [];
   const locks = (yield* findLocks(yield* readNodes())).filter(({ drive }) => drive !== null);
   // A synchronous write would stop the whole VM for as long as the source does not answer.
   const writes = locks.map(({ drive }) =>
     command('human-monitor-command', { 'command-line': `qemu-io ${drive} "aio_write -q 0 0"` }),
   );
-  if (writes.length > 0) yield* askAll(...writes);
+  if (writes.length > 0) yield* runCommands(...writes);
   return locks;
 }
 
 /** The locks on whose drives no write has completed, neither dwcp's nor the guest's. */
-export function* stillAwaited(locks: readonly RbdLock[]): Dialogue<readonly RbdLock[]> {
-  const unwritten = listOf(yield* ask('query-blockstats'))
+export function* locksNotYetAcquired(locks: readonly RbdLock[]): Dialogue<readonly RbdLock[]> {
+  const unwritten = listOf(yield* runCommand('query-blockstats'))
     .filter(({ stats }) => fieldsOf(stats)['wr_operations'] === 0)
     .map(driveOf);
   return locks.filter(({ drive }) => unwritten.includes(drive));
@@ -62,10 +69,10 @@ export function* stillAwaited(locks: readonly RbdLock[]): Dialogue<readonly RbdL
 
 function passesEmptyWrites(node: Fields): boolean {
   const isWritable = node['ro'] === false && node['active'] !== false;
-  return isWritable && TRANSPARENT.has(node['drv']) && node['detect_zeroes'] === 'off';
+  return isWritable && PASS_THROUGH_DRIVERS.has(node['drv']) && node['detect_zeroes'] === 'off';
 }
 
 function driveOf({ device, qdev }: Fields): string | null {
-  if (DRIVE.test(textOf(device))) return textOf(device);
-  return DRIVE.test(textOf(qdev)) ? `-d ${textOf(qdev)}` : null;
+  if (DRIVE_NAME_PATTERN.test(textOf(device))) return textOf(device);
+  return DRIVE_NAME_PATTERN.test(textOf(qdev)) ? `-d ${textOf(qdev)}` : null;
 }

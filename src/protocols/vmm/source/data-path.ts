@@ -2,7 +2,7 @@
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
-import { type LinkState, needsEngine } from './dedicated.ts';
+import { type LinkState, reasonToUseEngine } from './dedicated.ts';
 
 export interface DataPathFacts {
   /**
@@ -33,7 +33,7 @@ export interface PreparedFacts extends LinkState {
   /** QEMU's stream has dirty bitmaps in it, so dwcp cannot parse it. Default false. */
   readonly hasBitmaps?: boolean;
   /** Why an earlier attempt of this migration failed, as a clause for the result. */
-  readonly setback: string | null;
+  readonly previousFailure: string | null;
   /** See {@link stagingBytesFor}. Default 0. */
   readonly stagingBytes?: number;
   /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
@@ -67,7 +67,7 @@ const NO_PAGES =
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { obstacle, prepared } = facts;
   const stream = (reason: string): DataPath =>
-    prepared === null ? viaStream(reason, 'whole') : carryStream(reason, facts, prepared);
+    prepared === null ? viaStream(reason, 'whole') : chooseStreamRoute(reason, facts, prepared);
   if (prepared?.offer.path === 'direct') return DIRECT;
   if (obstacle !== null) return stream(obstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
@@ -88,8 +88,12 @@ function viaStream(reason: string, route: StreamRoute): DataPath {
 }
 
 /** Chooses what carries QEMU's stream. On an unencrypted link, the reason says so too. */
-function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFacts): DataPath {
-  const { offer, setback, isPlainTcp, stagingBytes = 0 } = prepared;
+function chooseStreamRoute(
+  reason: string,
+  facts: DataPathFacts,
+  prepared: PreparedFacts,
+): DataPath {
+  const { offer, previousFailure, isPlainTcp, stagingBytes = 0 } = prepared;
   const takesPages = offer.path === 'stream' && (offer.takesPages || stagingBytes > 0);
   const throughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return viaStream(why, 'whole');
@@ -97,14 +101,14 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
     return { ...viaStream(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
   if (prepared.hasBitmaps) return viaStream(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
-  if (setback !== null) return throughEngine(`${reason}; ${setback}`);
+  if (previousFailure !== null) return throughEngine(`${reason}; ${previousFailure}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
     return throughEngine(reason);
   }
   const without = (why: string): DataPath =>
     throughEngine(`${reason}; no dedicated connection, because ${why}`);
-  const need = needsEngine(prepared);
+  const need = reasonToUseEngine(prepared);
   if (need !== null) return without(need);
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
   if (!prepared.awaitsSwitchover) return without('this QEMU does not let dwcp time the switchover');
@@ -119,10 +123,10 @@ function carryStream(reason: string, facts: DataPathFacts, prepared: PreparedFac
 
 /**
  * From this machine type version on, QEMU waits for the destination's switchover acknowledgement
- * only if a device asks for it, or if the legacy property `AS_BEFORE` is set.
+ * only if a device asks for it, or if the legacy property `LEGACY_SWITCHOVER_ACK` is set.
  */
-const NEW_SWITCHOVER = [11, 1] as const;
-const AS_BEFORE = 'migration.switchover-ack-legacy=on';
+const NEW_SWITCHOVER_MACHINE_VERSION = [11, 1] as const;
+const LEGACY_SWITCHOVER_ACK = 'migration.switchover-ack-legacy=on';
 
 /** True when QEMU lets dwcp decide when the VM pauses. */
 export function awaitsSwitchover(
@@ -130,12 +134,13 @@ export function awaitsSwitchover(
   machine: string,
   args: readonly string[],
 ): boolean {
-  return capabilities.includes('switchover-ack') && machineAwaits(machine, args);
+  return capabilities.includes('switchover-ack') && machineWaitsForSwitchoverAck(machine, args);
 }
 
-function machineAwaits(machine: string, args: readonly string[]): boolean {
+function machineWaitsForSwitchoverAck(machine: string, args: readonly string[]): boolean {
   const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
   const isNew =
-    major > NEW_SWITCHOVER[0] || (major === NEW_SWITCHOVER[0] && minor >= NEW_SWITCHOVER[1]);
-  return !isNew || args.includes(AS_BEFORE);
+    major > NEW_SWITCHOVER_MACHINE_VERSION[0] ||
+    (major === NEW_SWITCHOVER_MACHINE_VERSION[0] && minor >= NEW_SWITCHOVER_MACHINE_VERSION[1]);
+  return !isNew || args.includes(LEGACY_SWITCHOVER_ACK);
 }

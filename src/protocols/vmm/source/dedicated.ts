@@ -25,13 +25,13 @@ export interface LinkState {
  */
 const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
-const MEASURED_US = 2_000_000;
+const MEASUREMENT_MIN_US = 2_000_000;
 
 /** Why the link needs the engine now, or null if it does not. */
-export function needsEngine(link: LinkState, sent?: DedicatedCounters): string | null {
+export function reasonToUseEngine(link: LinkState, sent?: DedicatedCounters): string | null {
   if (link.isLimited || link.encodesForLimit) return 'the link has a bandwidth limit';
   if (!link.isRaw) return 'the link compresses';
-  if (sent === undefined || sent.networkUs < MEASURED_US) return null;
+  if (sent === undefined || sent.networkUs < MEASUREMENT_MIN_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
   if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;
   return `the network carried only ${formatRate(bytesPerSec)}`;

@@ -9,7 +9,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { fieldsOf, listOf } from '../answers.ts';
-import { ask, command, type Dialogue, type QmpCommand } from '../dialogue.ts';
+import { command, type Dialogue, type QmpCommand, runCommand } from '../dialogue.ts';
 import { isRefusal } from '../machine.ts';
 
 /** `impossible` includes an emulated CPU, all of whose writes go through QEMU's page tables. */
@@ -48,7 +48,7 @@ export function* checkNestingAtStart(vm: string): Dialogue<boolean> {
 
 /** Judges a paused VM's answer to `QUERY_NESTING`. Null if the switchover may go on. */
 export function nestingError(vm: string, answer: unknown): DwcpError | null {
-  return errorOf(vm, nestingIn(answer));
+  return errorOf(vm, parseNesting(answer));
 }
 
 function errorOf(vm: string, nesting: Nesting): DwcpError | null {
@@ -62,21 +62,24 @@ function errorOf(vm: string, nesting: Nesting): DwcpError | null {
 
 function* readNesting(): Dialogue<Nesting> {
   const accelerator =
-    (yield* askIfKnown(command('query-kvm'))) ?? (yield* askIfKnown(command('query-accelerators')));
+    (yield* runIfSupported(command('query-kvm'))) ??
+    (yield* runIfSupported(command('query-accelerators')));
   const { enabled } = fieldsOf(accelerator);
   if (enabled === false || enabled === 'tcg') return 'impossible';
-  const nesting = nestingIn(yield* askIfKnown(QUERY_NESTING));
+  const nesting = parseNesting(yield* runIfSupported(QUERY_NESTING));
   if (nesting !== 'unknown') return nesting;
-  const path = listOf(yield* ask('query-cpus-fast'))[0]?.['qom-path'];
+  const path = listOf(yield* runCommand('query-cpus-fast'))[0]?.['qom-path'];
   for (const property of ['vmx', 'svm']) {
-    if ((yield* askIfKnown(command('qom-get', { path, property }))) !== false) return 'unknown';
+    if ((yield* runIfSupported(command('qom-get', { path, property }))) !== false) return 'unknown';
   }
   return 'impossible';
 }
 
-function nestingIn(answer: unknown): Nesting {
+function parseNesting(answer: unknown): Nesting {
   const values = listOf(answer).flatMap(({ stats }) =>
-    STATISTICS.map((wanted) => listOf(stats).find(({ name }) => name === wanted)?.['value']),
+    STATISTICS.map(
+      (statisticName) => listOf(stats).find(({ name }) => name === statisticName)?.['value'],
+    ),
   );
   if (values.some(Boolean)) return 'used';
   // Kernels report `guest_mode` as a number or as a boolean.
@@ -85,9 +88,9 @@ function nestingIn(answer: unknown): Nesting {
 }
 
 /** Null if QEMU refuses the command. */
-function* askIfKnown({ command: name, args }: QmpCommand): Dialogue<unknown> {
+function* runIfSupported({ command: name, args }: QmpCommand): Dialogue<unknown> {
   try {
-    return yield* ask(name, args);
+    return yield* runCommand(name, args);
   } catch (error) {
     if (isRefusal(error)) return null;
     throw error;

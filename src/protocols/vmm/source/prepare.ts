@@ -5,10 +5,10 @@
 
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { ask, askAll, command, type Dialogue } from '../dialogue.ts';
-import { changesFrom, type MigrationFeatures, throttleMigration } from '../settings.ts';
+import { command, type Dialogue, runCommand, runCommands } from '../dialogue.ts';
+import { commandsToPrepare, type MigrationFeatures, throttleMigration } from '../settings.ts';
 import {
-  isOver,
+  isMigrationOver,
   type MigrationInfo,
   migrationInfo,
   refusalOfRunState,
@@ -25,10 +25,10 @@ export const STREAM_LIMIT_MS = 5;
  * QEMU's `downtime-limit` when dwcp copies the shared RAM itself. QEMU then sends only unshared
  * memory, such as video RAM.
  */
-const DIRECT_LIMIT_MS = 20;
+const DIRECT_DOWNTIME_LIMIT_MS = 20;
 
 export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
-  if (isOver(info)) return;
+  if (isMigrationOver(info)) return;
   const what = `"${vm}" is already in a QEMU migration that dwcp did not start (${info.status})`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'Cancel it with QMP migrate_cancel first.',
@@ -36,16 +36,16 @@ export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
 }
 
 export function* checkRunState(vm: string): Dialogue<void> {
-  const refusal = refusalOfRunState(vm, statusOf(yield* ask('query-status')));
+  const refusal = refusalOfRunState(vm, statusOf(yield* runCommand('query-status')));
   if (refusal !== null) throw refusal;
 }
 
 export function* checkNoMigration(vm: string): Dialogue<void> {
-  refuseOtherMigration(vm, migrationInfo(yield* ask('query-migrate')));
+  refuseOtherMigration(vm, migrationInfo(yield* runCommand('query-migrate')));
 }
 
 export function* prepareStream(
-  found: MigrationSettings,
+  currentSettings: MigrationSettings,
   features: MigrationFeatures,
 ): Dialogue<void> {
   const limits = command('migrate-set-parameters', {
@@ -55,13 +55,19 @@ export function* prepareStream(
     'downtime-limit': STREAM_LIMIT_MS,
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),
   });
-  yield* askAll(...changesFrom(found, 'source', features), limits);
+  yield* runCommands(...commandsToPrepare(currentSettings, 'source', features), limits);
   if (features.mayThrottle) yield* throttleMigration(0);
 }
 
-export function* prepareDirect(found: MigrationSettings, hasDisks: boolean): Dialogue<void> {
-  yield* askAll(
-    ...changesFrom(found, 'source', { hasDisks, isDirect: true }),
-    command('migrate-set-parameters', { 'max-bandwidth': 0, 'downtime-limit': DIRECT_LIMIT_MS }),
+export function* prepareDirect(
+  currentSettings: MigrationSettings,
+  hasDisks: boolean,
+): Dialogue<void> {
+  yield* runCommands(
+    ...commandsToPrepare(currentSettings, 'source', { hasDisks, isDirect: true }),
+    command('migrate-set-parameters', {
+      'max-bandwidth': 0,
+      'downtime-limit': DIRECT_DOWNTIME_LIMIT_MS,
+    }),
   );
 }

@@ -41,11 +41,11 @@ export type SourceEffect<Tag> =
 /** The effects that report to the migration session. */
 export type SourceReport = Extract<SourceEffect<never>, { readonly type: 'done' | 'fail' }>;
 
-export function granted(request: Request, report?: RoundReport): SourceReport {
+export function requestSucceeded(request: Request, report?: RoundReport): SourceReport {
   return { type: 'done', request, outcome: succeeded(report) };
 }
 
-export function refused(request: Request, error: DwcpError): SourceReport {
+export function requestFailed(request: Request, error: DwcpError): SourceReport {
   return { type: 'done', request, outcome: failed(error) };
 }
 
@@ -53,7 +53,7 @@ export function refused(request: Request, error: DwcpError): SourceReport {
  * The `PauseCause` to record while dwcp has not paused the migrating VM. It tells a restarted agent
  * whether it may resume the VM: not if the operator had paused it.
  */
-export function causeWhileMigrating(isPausedByOperator: boolean): PauseCause {
+export function pauseCauseWhileMigrating(isPausedByOperator: boolean): PauseCause {
   return isPausedByOperator ? 'own' : 'moving';
 }
 
@@ -66,14 +66,14 @@ export function migrationStatus({ name, data }: QmpEvent): string | null {
  * The error for a QEMU migration that failed or was cancelled. QEMU's reason is taken from `query`,
  * the outcome of a `query-migrate`.
  */
-export function endedEarly(status: string, query: Outcome<unknown>): DwcpError {
+export function qemuMigrationFailedError(status: string, query: Outcome<unknown>): DwcpError {
   const why = query.ok ? (migrationInfo(query.value).errorText ?? 'no reason given') : '';
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU's migration ${status}: ${why}`, {
     hint: 'Check the log of the agent on the destination, then migrate again.',
   });
 }
 
-export function stillRuns(vm: string): DwcpError {
+export function vmStillRunningError(vm: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `dwcp paused "${vm}" for the migration, but QEMU reports that it still runs`,

@@ -8,7 +8,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import { listOf, numberOf } from '../answers.ts';
 import { execute, type ProcessEffect } from '../machine.ts';
-import { granted, refused, type SourceReport } from './requests.ts';
+import { requestFailed, requestSucceeded, type SourceReport } from './requests.ts';
 
 type Phase = 'off' | 'findingVcpus' | 'applying' | 'on' | 'lifted';
 
@@ -29,8 +29,12 @@ export type ThrottleEffect =
 
 type Effects = readonly (ThrottleEffect | ProcessEffect<ThrottleTag> | SourceReport)[];
 
-const RENEW = { type: 'setTimer', tag: 'renewal', afterMs: THROTTLE_LEASE_MS / 5 } as const;
-const LIFT: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type: 'liftThrottle' }];
+const SET_RENEWAL_TIMER = {
+  type: 'setTimer',
+  tag: 'renewal',
+  afterMs: THROTTLE_LEASE_MS / 5,
+} as const;
+const LIFT_THROTTLE: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type: 'liftThrottle' }];
 
 export class VcpuThrottle {
   readonly #phases = new Phases<Phase>('the throttle', TRANSITIONS, 'off');
@@ -44,21 +48,21 @@ export class VcpuThrottle {
     return [execute('throttle', 'query-cpus-fast')];
   }
 
-  answered(outcome: Outcome<unknown>): Effects {
+  onReply(outcome: Outcome<unknown>): Effects {
     if (this.#phases.is('lifted')) return [];
     if (!outcome.ok) return this.#fail(outcome.error);
     if (this.#phases.is('applying')) {
       this.#phases.enter('on');
-      return [RENEW, granted('throttle')];
+      return [SET_RENEWAL_TIMER, requestSucceeded('throttle')];
     }
     // Without KVM, several vCPUs may share a thread.
     const threads = listOf(outcome.value).flatMap((cpu) => numberOf(cpu['thread-id']) ?? []);
     this.#threads = [...new Set(threads)];
-    return threads.length > 0 ? this.#apply() : this.#fail(noThreads());
+    return threads.length > 0 ? this.#apply() : this.#fail(noVcpuThreadsError());
   }
 
   renew(): Effects {
-    return this.#phases.is('on') ? [RENEW, this.#throttle('renewal')] : [];
+    return this.#phases.is('on') ? [SET_RENEWAL_TIMER, this.#throttle('renewal')] : [];
   }
 
   /** Lets the VM run at full speed for the rest of this migration. Idempotent. */
@@ -66,7 +70,7 @@ export class VcpuThrottle {
     if (this.#phases.is('lifted')) return [];
     const wasOff = this.#phases.is('off');
     this.#phases.enter('lifted');
-    return wasOff ? [] : LIFT;
+    return wasOff ? [] : LIFT_THROTTLE;
   }
 
   #apply(): Effects {
@@ -80,11 +84,11 @@ export class VcpuThrottle {
 
   #fail(error: DwcpError): Effects {
     this.#phases.enter('off');
-    return [...LIFT, refused('throttle', error)];
+    return [...LIFT_THROTTLE, requestFailed('throttle', error)];
   }
 }
 
-function noThreads(): DwcpError {
+function noVcpuThreadsError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'cannot throttle the VM: QEMU lists no vCPU thread',

@@ -27,25 +27,25 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 /** How long a start right after `virsh destroy` waits for this agent to notice the exit. */
-const EXIT_WITHIN_MS = 5_000;
-const PLACINGS_MAX = 3;
+const EXIT_TIMEOUT_MS = 5_000;
+const DEFINITION_WRITES_MAX = 3;
 
 export class Admit extends Procedure<Phase, void> {
   readonly #question: HookQuestion;
-  #placings = 0;
+  #definitionWrites = 0;
 
-  constructor(question: HookQuestion, known: HostKnowledge) {
-    super(question.name, known, TRANSITIONS);
+  constructor(question: HookQuestion, knowledge: HostKnowledge) {
+    super(question.name, knowledge, TRANSITIONS);
     this.#question = question;
   }
 
   /** The periodic look at the domain may write the same definition first. */
-  protected override overtaken(error: DwcpError): VmEffects<void> {
-    return this.#placings < PLACINGS_MAX ? this.#decide(false) : this.fail(error);
+  protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
+    return this.#definitionWrites < DEFINITION_WRITES_MAX ? this.#decide(false) : this.fail(error);
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
-    const { self, log } = this.known;
+    const { self, log } = this.knowledge;
     switch (phase) {
       case 'new':
         // An applied `prepare` is the quorum's word already, and the QEMU that it lets in cannot
@@ -57,7 +57,7 @@ export class Admit extends Procedure<Phase, void> {
       case 'catchingUp':
         return this.#decide(true);
       case 'awaitingExit':
-        return input.type !== 'timeout' && this.known.hasProcess(this.vm)
+        return input.type !== 'timeout' && this.knowledge.hasProcess(this.vm)
           ? []
           : this.#decide(false);
       case 'placing':
@@ -68,34 +68,34 @@ export class Admit extends Procedure<Phase, void> {
   }
 
   #decide(mayWait: boolean): VmEffects<void> {
-    const { self, log, hasProcess } = this.known;
+    const { self, log, hasProcess } = this.knowledge;
     const { uuid } = this.#question;
-    const vm = this.known.domains.vmOf(uuid);
-    const spec = vm === null ? undefined : this.known.domains.get(vm)?.spec;
+    const vm = this.knowledge.domains.vmOf(uuid);
+    const spec = vm === null ? undefined : this.knowledge.domains.get(vm)?.spec;
     if (vm === null || spec === undefined) {
-      const adopter = this.known.domains.adopterOf(uuid) ?? self;
-      return adopter === self ? this.succeed() : this.fail(beingAdopted(this.vm, adopter));
+      const adopter = this.knowledge.domains.adopterOf(uuid) ?? self;
+      return adopter === self ? this.succeed() : this.fail(beingAdoptedError(this.vm, adopter));
     }
     const home = homeOf(spec, log().histories.get(vm));
-    const isStarting = this.known.domains.isStarting(vm);
+    const isStarting = this.knowledge.domains.isStarting(vm);
     const facts: HookFacts = { self, vm, entry: log().get(vm), home, isStarting };
     const verdict = hookVerdict(this.#question, facts);
     if (verdict.type === 'allow') return this.succeed();
     if (verdict.type === 'refuse') return this.fail(verdict.error);
     const unconfirmed = refusalOfUnconfirmed(vm, log());
     if (unconfirmed !== null) return this.fail(unconfirmed);
-    const closed = refusalOfHost(this.known);
-    if (closed !== null) return this.fail(closed);
+    const hostRefusal = refusalOfHost(this.knowledge);
+    if (hostRefusal !== null) return this.fail(hostRefusal);
     if (mayWait && hasProcess(vm)) {
-      return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_WITHIN_MS });
+      return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_TIMEOUT_MS });
     }
     const epoch = log().histories.get(vm)?.lastEpoch ?? 0;
-    if (spec.epoch < epoch && trustsPeers(this.known)) {
-      this.#placings += 1;
+    if (spec.epoch < epoch && trustsPeers(this.knowledge)) {
+      this.#definitionWrites += 1;
       // After a short run only the history names this home, and a registration overwrites that.
       const domain = {
         spec: { ...spec, host: self, epoch },
-        autostart: this.known.hasAutostart(vm),
+        autostart: this.knowledge.hasAutostart(vm),
       };
       return this.enter('placing', { type: 'putDomain', domain });
     }
@@ -103,7 +103,7 @@ export class Admit extends Procedure<Phase, void> {
   }
 }
 
-function beingAdopted(vm: string, adopter: string): DwcpError {
+function beingAdoptedError(vm: string, adopter: string): DwcpError {
   return new DwcpError('ERR_DWCP_NOT_OWNER', `"${adopter}" is adopting "${vm}"`, {
     hint: 'If that adoption has failed, try again in a minute.',
   });

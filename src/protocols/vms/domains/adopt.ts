@@ -44,8 +44,8 @@ export class AdoptDomain extends Procedure<Phase, void> {
   /** Of the VM's history before the domain is attached, which the adoption may overrule. */
   #revision = 0;
 
-  constructor(options: DomainOptions, known: HostKnowledge) {
-    super(options.name, known, TRANSITIONS);
+  constructor(options: DomainOptions, knowledge: HostKnowledge) {
+    super(options.name, knowledge, TRANSITIONS);
     this.#options = options;
   }
 
@@ -54,12 +54,12 @@ export class AdoptDomain extends Procedure<Phase, void> {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp':
-        if (!trustsPeers(this.known)) return this.fail(underPbft());
+        if (!trustsPeers(this.knowledge)) return this.fail(pbftUnsupportedError());
         return this.enter('finding', { type: 'readDomain' });
       case 'finding':
       case 'reading':
         assert(input.type === 'domainRead', 'a read is answered with the domain');
-        return this.#read(input.domain, phase === 'reading');
+        return this.#onDomainRead(input.domain, phase === 'reading');
       case 'surveying': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         return this.#guard(input.cluster.hosts.map(({ name }) => name));
@@ -68,27 +68,27 @@ export class AdoptDomain extends Procedure<Phase, void> {
         // Read again: until now, libvirt could start the domain without asking.
         return this.enter('reading', { type: 'readDomain' });
       case 'attaching':
-        return this.enter('writing', { type: 'putDomain', domain: this.#logged() });
+        return this.enter('writing', { type: 'putDomain', domain: this.#loggedDomain() });
       case 'writing':
         return this.succeed();
     }
   }
 
-  #read(local: LocalDomain | null, isGuarded: boolean): VmEffects<void> {
-    const { vm, known } = this;
-    if (local === null) return this.fail(noDomain(vm, known.self));
+  #onDomainRead(local: LocalDomain | null, isGuarded: boolean): VmEffects<void> {
+    const { vm, knowledge } = this;
+    if (local === null) return this.fail(noSuchDomainError(vm, knowledge.self));
     const refusal = this.#conflict(local);
     if (refusal !== null) return this.fail(refusal);
     const isSame = local.uuid === this.#local?.uuid;
     this.#local = local;
-    this.#revision = known.log().histories.get(vm)?.revision ?? 0;
-    if (!(isGuarded && isSame) && this.known.domains.get(vm) === null) {
+    this.#revision = knowledge.log().histories.get(vm)?.revision ?? 0;
+    if (!(isGuarded && isSame) && this.knowledge.domains.get(vm) === null) {
       return isGuarded
-        ? this.fail(noDomain(vm, known.self))
+        ? this.fail(noSuchDomainError(vm, knowledge.self))
         : this.enter('surveying', { type: 'survey' });
     }
-    const domain = this.#logged();
-    if (!local.isActive || known.hasProcess(vm)) {
+    const domain = this.#loggedDomain();
+    if (!local.isActive || knowledge.hasProcess(vm)) {
       return this.enter('writing', { type: 'putDomain', domain });
     }
     return this.enter('attaching', { type: 'attachDomain', sharedDisks: domain.spec.sharedDisks });
@@ -96,50 +96,50 @@ export class AdoptDomain extends Procedure<Phase, void> {
 
   /** A host that misses the adoption would start its own old copy at its next boot. */
   #guard(answering: readonly string[]): VmEffects<void> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     assert(this.#local !== null, 'the domain was found');
-    const hosts = known.log().hosts.list();
+    const hosts = knowledge.log().hosts.list();
     const absent = hosts.map(({ host }) => host).filter((host) => !answering.includes(host));
-    if (absent.length > 0) return this.fail(unguarded(vm, absent));
-    const request = { type: 'guard', vm, uuid: this.#local.uuid, adopter: known.self } as const;
+    if (absent.length > 0) return this.fail(hostsUnreachableError(vm, absent));
+    const request = { type: 'guard', vm, uuid: this.#local.uuid, adopter: knowledge.self } as const;
     return this.enter('guarding', { type: 'askAll', hosts: answering, request, isStrict: true });
   }
 
   #conflict({ uuid }: LocalDomain): DwcpError | null {
-    const { vm, known } = this;
-    const logged = this.known.domains.get(vm)?.spec;
+    const { vm, knowledge } = this;
+    const logged = this.knowledge.domains.get(vm)?.spec;
     const holder =
-      known.isDefined(vm) && logged?.uuid !== uuid ? vm : this.known.domains.vmOf(uuid);
+      knowledge.isDefined(vm) && logged?.uuid !== uuid ? vm : this.knowledge.domains.vmOf(uuid);
     if (holder !== null && logged?.uuid !== uuid) {
       const what = `cannot adopt "${vm}": the cluster's VM "${holder}" has the same ${holder === vm ? 'name, but not the same UUID' : 'UUID'}`;
       const hint = `Change it in libvirt, or remove that VM: dwcp vm undefine ${shellQuote(holder)}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
     }
-    const entry = known.log().get(vm);
-    if (entry !== null && (entry.owner !== known.self || entry.migration !== null)) {
+    const entry = knowledge.log().get(vm);
+    if (entry !== null && (entry.owner !== knowledge.self || entry.migration !== null)) {
       const what = `cannot adopt "${vm}": it is ${entry.migration ? 'migrating from' : 'owned by'} "${entry.owner}"`;
       // A claim leaves an owner without a process, which need not be the host with the disks.
       const hint = `See it with "dwcp status". If it has no process there, free it with: dwcp vm stop ${shellQuote(vm)} --already-off`;
       return new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
     }
     if (logged === undefined || this.#options.disksAreCurrent) return null;
-    if (homeOf(logged, known.log().histories.get(vm)) === known.self) return null;
+    if (homeOf(logged, knowledge.log().histories.get(vm)) === knowledge.self) return null;
     const what = `"${vm}" is managed already, and last ran on another host`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-      hint: `If the definition and the disks on ${known.self} are the ones to keep, add --disks-are-current.`,
+      hint: `If the definition and the disks on ${knowledge.self} are the ones to keep, add --disks-are-current.`,
     });
   }
 
-  #logged(): LoggedDomain {
+  #loggedDomain(): LoggedDomain {
     assert(this.#local !== null, 'the domain was found');
     const { uuid, xml, isSaved, autostart } = this.#local;
     const options = this.#options;
-    const before = this.known.domains.get(this.vm);
-    const { lastEpoch: epoch = 0 } = this.known.log().histories.get(this.vm) ?? {};
+    const before = this.knowledge.domains.get(this.vm);
+    const { lastEpoch: epoch = 0 } = this.knowledge.log().histories.get(this.vm) ?? {};
     const sharedDisks = options.sharedDisks ?? before?.spec.sharedDisks ?? [];
     const currentAt =
       before === null || options.disksAreCurrent ? this.#revision : before.spec.currentAt;
-    const host = this.known.self;
+    const host = this.knowledge.self;
     return {
       spec: { kind: 'libvirt', uuid, xml, sharedDisks, host, epoch, isSaved, currentAt },
       autostart: options.autostart ?? (autostart || before?.autostart === true),
@@ -149,7 +149,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
 
 type GuardPhase = 'guarding' | 'reading';
 
-const GUARD: ProcedureTransitions<GuardPhase> = {
+const GUARD_TRANSITIONS: ProcedureTransitions<GuardPhase> = {
   new: ['guarding'],
   guarding: ['reading', 'ended'],
   reading: ['ended'],
@@ -161,21 +161,22 @@ export class GuardDomain extends Procedure<GuardPhase, void> {
   readonly #uuid: string;
   readonly #adopter: string;
 
-  constructor(vm: string, uuid: string, adopter: string, known: HostKnowledge) {
-    super(vm, known, GUARD);
+  constructor(vm: string, uuid: string, adopter: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, GUARD_TRANSITIONS);
     this.#uuid = uuid;
     this.#adopter = adopter;
   }
 
   protected advance(phase: GuardPhase | 'new', input: VmInput): VmEffects<void> {
-    const { self } = this.known;
+    const { self } = this.knowledge;
     const [uuid, adopter] = [this.#uuid, this.#adopter];
     if (phase === 'new') return this.enter('guarding', { type: 'guardDomain', uuid, adopter });
     if (adopter === self) return this.succeed();
     if (phase === 'guarding') return this.enter('reading', { type: 'readDomain' });
     assert(input.type === 'domainRead', 'a read is answered with the domain');
     // This host would drop its definition, and the saved memory with it.
-    if (input.domain?.isSaved && input.domain.uuid === uuid) return this.fail(saved(this.vm, self));
+    if (input.domain?.isSaved && input.domain.uuid === uuid)
+      return this.fail(savedMemoryError(this.vm, self));
     if (!input.domain?.isActive) return this.succeed();
     const what = `a domain named "${this.vm}" runs on "${self}"`;
     const hint = 'Adopt it there. If it runs on both hosts, shut one down or rename it.';
@@ -185,7 +186,7 @@ export class GuardDomain extends Procedure<GuardPhase, void> {
 
 type ReleasePhase = 'catchingUp' | 'removing' | 'releasing' | 'restoring';
 
-const RELEASE: ProcedureTransitions<ReleasePhase> = {
+const RELEASE_TRANSITIONS: ProcedureTransitions<ReleasePhase> = {
   new: ['catchingUp'],
   catchingUp: ['removing', 'ended'],
   removing: ['catchingUp', 'releasing', 'restoring', 'ended'],
@@ -199,19 +200,19 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
   #autostart = false;
   #removals = 0;
 
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, RELEASE);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, RELEASE_TRANSITIONS);
   }
 
   /** Right after a migration this host updates the definition, which may overtake one removal. */
-  protected override overtaken(error: DwcpError): VmEffects<void> {
+  protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
     return this.#removals === 1 ? this.enter('catchingUp', { type: 'catchUp' }) : this.fail(error);
   }
 
   protected advance(phase: ReleasePhase | 'new'): VmEffects<void> {
     if (phase === 'new') return this.enter('catchingUp', { type: 'catchUp' });
     if (phase === 'catchingUp') return this.#remove();
-    if (phase === 'removing' && this.known.hasProcess(this.vm)) {
+    if (phase === 'removing' && this.knowledge.hasProcess(this.vm)) {
       return this.enter('releasing', { type: 'releaseGuest' });
     }
     if (phase === 'restoring' || !this.#autostart) return this.succeed();
@@ -219,46 +220,46 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
   }
 
   #remove(): VmEffects<void> {
-    const { vm, known } = this;
-    const logged = this.known.domains.get(vm);
-    const entry = known.log().get(vm);
-    const host = entry?.owner ?? (logged && homeOf(logged.spec, known.log().histories.get(vm)));
-    if (entry?.migration || this.known.isMigrating(vm)) {
+    const { vm, knowledge } = this;
+    const logged = this.knowledge.domains.get(vm);
+    const entry = knowledge.log().get(vm);
+    const host = entry?.owner ?? (logged && homeOf(logged.spec, knowledge.log().histories.get(vm)));
+    if (entry?.migration || this.knowledge.isMigrating(vm)) {
       const hint = 'Wait until the migration has ended, or cancel it.';
       return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is migrating`, { hint }));
     }
-    if (logged === null || host !== known.self) {
+    if (logged === null || host !== knowledge.self) {
       const hint = `Release it on ${host ?? 'the host where it last ran'}.`;
-      const what = `the domain "${vm}" is not on "${known.self}"`;
+      const what = `the domain "${vm}" is not on "${knowledge.self}"`;
       return this.fail(new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint }));
     }
     // libvirt would start it at the next boot, although nobody has confirmed its disks.
-    this.#autostart = logged.autostart && refusalOfUnconfirmed(vm, known.log()) === null;
+    this.#autostart = logged.autostart && refusalOfUnconfirmed(vm, knowledge.log()) === null;
     this.#removals += 1;
     return this.enter('removing', { type: 'putDefinition', spec: null });
   }
 }
 
-function noDomain(vm: string, host: string): DwcpError {
+function noSuchDomainError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `libvirt on "${host}" has no domain "${vm}"`, {
     hint: 'See its domains with: virsh list --all',
   });
 }
 
-function saved(vm: string, host: string): DwcpError {
+function savedMemoryError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" has saved memory on "${host}"`, {
     hint: `Adopt it there. If that memory is out of date, run there: virsh managedsave-remove ${shellQuote(vm)}`,
   });
 }
 
-function unguarded(vm: string, hosts: readonly string[]): DwcpError {
+function hostsUnreachableError(vm: string, hosts: readonly string[]): DwcpError {
   const what = `cannot adopt "${vm}" while ${hosts.join(', ')} cannot be reached: libvirt there could start a copy of it`;
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
     hint: 'Start the agent there, or remove that host with: dwcp group remove',
   });
 }
 
-function underPbft(): DwcpError {
+function pbftUnsupportedError(): DwcpError {
   const what = 'cannot adopt a domain while the cluster runs pbft';
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Only one host can read its definition, and pbft trusts no single host. Adopt it under raft.',

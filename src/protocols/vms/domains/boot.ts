@@ -20,26 +20,29 @@ export function refusalToBoot(
   history: VmHistory | null,
 ): DwcpError | null {
   const home = homeOf(spec, history);
-  if (spec.isReplaced) return replacedDomain(vm, home ?? spec.host);
+  if (spec.isReplaced) return replacedDomainError(vm, home ?? spec.host);
   const [local] = spec.isSaved ? ['its saved memory'] : localFiles(spec);
   if (local !== undefined && home !== host) {
     const place = home === null ? 'the host where it last ran' : `"${home}"`;
-    return staleDomain(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
+    return staleDomainError(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
   }
   if (history === null || (spec.currentAt ?? -1) >= history.revision) return null;
   if (history.unreportedOn !== null && history.unreportedOn !== host) {
-    return staleDomain(vm, `the current disks of "${vm}" are on "${history.unreportedOn}"`);
+    return staleDomainError(vm, `the current disks of "${vm}" are on "${history.unreportedOn}"`);
   }
   const files = writtenFiles(spec);
   for (const { file, formerFiles } of history.images) {
     const outdated = files.find((each) => formerFiles.includes(each));
     if (outdated === undefined || files.includes(file)) continue;
-    return staleDomain(vm, `"${vm}" last wrote to ${file}, but its definition names ${outdated}`);
+    return staleDomainError(
+      vm,
+      `"${vm}" last wrote to ${file}, but its definition names ${outdated}`,
+    );
   }
   return null;
 }
 
-export function replacedDomain(vm: string, host: string): DwcpError {
+export function replacedDomainError(vm: string, host: string): DwcpError {
   const what = `"${vm}" was replaced on "${host}" by a domain with the same name and another UUID, which dwcp does not manage`;
   const name = shellQuote(vm);
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -47,7 +50,7 @@ export function replacedDomain(vm: string, host: string): DwcpError {
   });
 }
 
-export function staleDomain(vm: string, what: string): DwcpError {
+export function staleDomainError(vm: string, what: string): DwcpError {
   const adopt = `dwcp vm adopt --libvirt ${shellQuote(vm)} --disks-are-current`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Started this way, the VM could boot from outdated files. Start it where it last ran. Or give it the right disks with "virsh define" on a host that has them, and run there: ${adopt}`,

@@ -8,7 +8,7 @@ import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { withLastingTpm } from '../../libvirt/definition.ts';
+import { withPersistentTpmXml } from '../../libvirt/definition.ts';
 import { refusalOfUnconfirmed } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
@@ -18,7 +18,7 @@ import {
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
-import { replacedDomain } from './boot.ts';
+import { replacedDomainError } from './boot.ts';
 import { type DomainAction, homeOf } from './knowledge.ts';
 
 type Phase = 'reading' | 'catchingUp' | 'fixing';
@@ -38,15 +38,15 @@ export class Reconcile extends Procedure<Phase, void> {
   #hasCaughtUp = false;
   #fixes = 0;
 
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
   }
 
   /**
    * A write loses to that of another run, which may have read the domain earlier. A start waits for
    * this run to learn of saved memory or an edit, so it reads again.
    */
-  protected override overtaken(error: DwcpError): VmEffects<void> {
+  protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
     return this.#fixes < FIXES_MAX ? this.advance('fixing', { type: 'done' }) : this.fail(error);
   }
 
@@ -66,55 +66,61 @@ export class Reconcile extends Procedure<Phase, void> {
   }
 
   #isMigrating(): boolean {
-    return this.known.isMigrating(this.vm) || Boolean(this.known.log().get(this.vm)?.migration);
+    return (
+      this.knowledge.isMigrating(this.vm) || Boolean(this.knowledge.log().get(this.vm)?.migration)
+    );
   }
 
   /** A domain that was deleted and created again usually has the old one's disks and addresses. */
   #replacementFix(local: LocalDomain | null): DomainAction | DwcpError | null {
-    const { vm, known } = this;
-    const logged = known.domains.get(vm);
-    if (logged === null || homeOf(logged.spec, known.log().histories.get(vm)) !== known.self)
+    const { vm, knowledge } = this;
+    const logged = knowledge.domains.get(vm);
+    if (
+      logged === null ||
+      homeOf(logged.spec, knowledge.log().histories.get(vm)) !== knowledge.self
+    )
       return null;
     // A stopped libvirt lists no domains, which does not mean that they are gone.
-    if (!known.domains.hasLibvirt()) return null;
+    if (!knowledge.domains.hasLibvirt()) return null;
     const isReplaced = local !== null && local.uuid !== logged.spec.uuid;
     const isLogged = isReplaced === (logged.spec.isReplaced ?? false);
-    if (isLogged || !trustsPeers(known)) return isReplaced ? replacedDomain(vm, known.self) : null;
+    if (isLogged || !trustsPeers(knowledge))
+      return isReplaced ? replacedDomainError(vm, knowledge.self) : null;
     return { type: 'putDomain', domain: { ...logged, spec: { ...logged.spec, isReplaced } } };
   }
 
   #fixFor(local: LocalDomain): DomainAction | DwcpError | null {
-    const { vm, known } = this;
-    const { self } = known;
-    const logged = this.known.domains.get(vm);
-    if (logged?.spec.uuid !== local.uuid || this.known.domains.isStarting(vm)) return null;
+    const { vm, knowledge } = this;
+    const { self } = knowledge;
+    const logged = this.knowledge.domains.get(vm);
+    if (logged?.spec.uuid !== local.uuid || this.knowledge.domains.isStarting(vm)) return null;
     // The log may be wrong about where this domain belongs.
-    if (refusalOfUnconfirmed(vm, known.log()) !== null) return null;
+    if (refusalOfUnconfirmed(vm, knowledge.log()) !== null) return null;
     const { spec } = logged;
-    const history = known.log().histories.get(vm);
+    const history = knowledge.log().histories.get(vm);
     const home = homeOf(spec, history);
-    const owner = known.log().get(vm)?.owner;
-    if (local.isActive && !known.hasProcess(vm)) {
+    const owner = knowledge.log().get(vm)?.owner;
+    if (local.isActive && !knowledge.hasProcess(vm)) {
       // The agent died while libvirt was starting the domain.
       if ((owner ?? home) === self) return { type: 'attachDomain', sharedDisks: spec.sharedDisks };
-      return strayCopy(vm, self, owner ?? home);
+      return strayCopyError(vm, self, owner ?? home);
     }
     if (home !== self) {
       const isLeftover = home !== null && owner !== self && !local.isActive;
       return isLeftover ? { type: 'undefineDomain' } : null;
     }
     if ((owner ?? self) !== self) return null;
-    const xml = withLastingTpm(local.xml);
+    const xml = withPersistentTpmXml(local.xml);
     if (xml !== local.xml) return { type: 'defineDomain', xml };
     const { isSaved } = local;
     const autostart = logged.autostart || local.autostart;
     const isPlaced = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
     const isSame = xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
-    if (!isSame && !trustsPeers(known)) return notFollowed(vm);
+    if (!isSame && !trustsPeers(knowledge)) return definitionNotSyncedError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
     const hasSameOverlays =
       JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
-    if (!(isPlaced && isSame && hasSameOverlays) && trustsPeers(known)) {
+    if (!(isPlaced && isSame && hasSameOverlays) && trustsPeers(knowledge)) {
       const epoch = history?.lastEpoch ?? 0;
       const current = { ...spec, xml, isSaved, unusedOverlays, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
@@ -132,14 +138,14 @@ function unusedOverlaysOf(
   return overlays?.filter(({ file }) => !history?.images.some((image) => image.file === file));
 }
 
-function strayCopy(vm: string, self: string, host: string | null): DwcpError {
+function strayCopyError(vm: string, self: string, host: string | null): DwcpError {
   const what = `"${vm}" runs on "${self}" outside the control of dwcp, but belongs on ${host ?? 'another host'}`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `Two copies would corrupt its disks. If it runs there too, end this one: virsh destroy ${shellQuote(vm)}`,
   });
 }
 
-function notFollowed(vm: string): DwcpError {
+function definitionNotSyncedError(vm: string): DwcpError {
   const what = `the definition of "${vm}" changed in libvirt, but under pbft the cluster keeps the old one`;
   return new DwcpError('ERR_DWCP_CONSENT', what, { hint: 'It is stored once raft runs again.' });
 }

@@ -8,9 +8,9 @@ import type { RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { Phases, type Transitions } from '../../phases.ts';
 import type { HostKnowledge } from '../procedure.ts';
-import { endedVms, isRestartWanted, lastEnd, mayRestartElsewhere } from './wanted.ts';
+import { endedVms, isRestartWanted, lastRunEnd, mayRestartElsewhere } from './wanted.ts';
 
-export interface Tried {
+export interface AttemptResult {
   readonly type: 'tried';
   readonly vm: string;
   /** Null if no host was found. */
@@ -19,12 +19,16 @@ export interface Tried {
 }
 
 /** The VM is slow to start. The loop goes on, and the VM's `tried` comes later. */
-export interface Slow {
+export interface SlowStart {
   readonly type: 'slow';
   readonly vm: string;
 }
 
-export type LoopInput = { readonly nowUs: number } & ({ readonly type: 'poll' } | Slow | Tried);
+export type LoopInput = { readonly nowUs: number } & (
+  | { readonly type: 'poll' }
+  | SlowStart
+  | AttemptResult
+);
 
 export type LoopEffect =
   /** Both restarts are answered by `tried`. */
@@ -46,25 +50,25 @@ type Phase = 'meeting' | 'idle' | 'trying';
 const TRANSITIONS: Transitions<Phase> = { meeting: ['idle'], idle: ['trying'], trying: ['idle'] };
 
 export const CRASHES_MAX = 5;
-const CRASHES_WITHIN_US = 600_000_000;
+const CRASH_WINDOW_US = 600_000_000;
 const PAUSE_US = 1_000_000;
 const PAUSE_MAX_US = 30_000_000;
 const MOUNT_PAUSE_MAX_US = 5_000_000;
-const MEET_HOSTS_US = 15_000_000;
+const PEER_DISCOVERY_US = 15_000_000;
 
 export class RestartLoop {
-  readonly #known: HostKnowledge;
+  readonly #knowledge: HostKnowledge;
   readonly #startedUs: number;
   readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'meeting');
   readonly #attempts = new Map<string, Attempts>();
   readonly #obstacles = new Map<string, DwcpError>();
   /** The VM whose turn it is. */
   #current: string | null = null;
-  readonly #slow = new Set<string>();
+  readonly #slowVms = new Set<string>();
   #crashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
 
-  constructor(known: HostKnowledge, nowUs: number) {
-    this.#known = known;
+  constructor(knowledge: HostKnowledge, nowUs: number) {
+    this.#knowledge = knowledge;
     this.#startedUs = nowUs;
   }
 
@@ -75,10 +79,10 @@ export class RestartLoop {
 
   step(input: LoopInput): readonly LoopEffect[] {
     const { nowUs } = input;
-    if (this.#phases.is('meeting') && this.#hasMetHosts(nowUs)) this.#phases.enter('idle');
+    if (this.#phases.is('meeting') && this.#hasDiscoveredPeers(nowUs)) this.#phases.enter('idle');
     const givenUp = this.#review(nowUs);
-    if (input.type === 'slow') this.#passOver(input.vm);
-    const failures = input.type === 'tried' ? this.#tried(input, nowUs) : [];
+    if (input.type === 'slow') this.#skipSlowVm(input.vm);
+    const failures = input.type === 'tried' ? this.#onAttemptResult(input, nowUs) : [];
     return [...givenUp, ...failures, ...this.#next(nowUs)];
   }
 
@@ -86,40 +90,43 @@ export class RestartLoop {
    * Hosts that missed a forced recovery and return together may have their old quorum. The wait
    * lets them reach a survivor, which stops them, before they start a VM that now runs there.
    */
-  #hasMetHosts(nowUs: number): boolean {
-    const { self, log, isLinked } = this.#known;
+  #hasDiscoveredPeers(nowUs: number): boolean {
+    const { self, log, isLinked } = this.#knowledge;
     const isMet = ({ host }: { readonly host: string }): boolean => host === self || isLinked(host);
-    return nowUs - this.#startedUs >= MEET_HOSTS_US || log().hosts.list().every(isMet);
+    return nowUs - this.#startedUs >= PEER_DISCOVERY_US || log().hosts.list().every(isMet);
   }
 
   #review(nowUs: number): readonly LoopEffect[] {
-    const dead = this.#known.deadHosts();
+    const dead = this.#knowledge.deadHosts();
     for (const [vm, { end }] of this.#attempts) {
-      if (this.#ownEnd(vm, dead)?.epoch === end.epoch) continue;
+      if (this.#runEndToRestartHere(vm, dead)?.epoch === end.epoch) continue;
       this.#attempts.delete(vm);
       this.#obstacles.delete(vm);
     }
-    return endedVms(this.#known).flatMap((vm) => {
-      const end = this.#attempts.has(vm) ? null : this.#ownEnd(vm, dead);
+    return endedVms(this.#knowledge).flatMap((vm) => {
+      const end = this.#attempts.has(vm) ? null : this.#runEndToRestartHere(vm, dead);
       return end === null ? [] : this.#schedule(vm, end, nowUs);
     });
   }
 
   /** The end of the VM's last run, if it is up to this host to restart it. */
-  #ownEnd(vm: string, dead: readonly string[]): RunEnd | null {
-    const known = this.#known;
-    const end = isRestartWanted(vm, known) && !known.hasProcess(vm) ? lastEnd(vm, known) : null;
-    if (end === null || end.host === known.self) return end;
-    const isOrphan = dead.includes(end.host) || !known.log().hosts.has(end.host);
+  #runEndToRestartHere(vm: string, dead: readonly string[]): RunEnd | null {
+    const knowledge = this.#knowledge;
+    const end =
+      isRestartWanted(vm, knowledge) && !knowledge.hasProcess(vm)
+        ? lastRunEnd(vm, knowledge)
+        : null;
+    if (end === null || end.host === knowledge.self) return end;
+    const isOrphan = dead.includes(end.host) || !knowledge.log().hosts.has(end.host);
     // A VM that a dead host still owns needs fencing first.
-    const isFree = !dead.includes(known.log().get(vm)?.owner ?? '');
-    const leads = known.group().leader === known.self;
-    return isOrphan && isFree && leads && mayRestartElsewhere(vm, known) ? end : null;
+    const isFree = !dead.includes(knowledge.log().get(vm)?.owner ?? '');
+    const leads = knowledge.group().leader === knowledge.self;
+    return isOrphan && isFree && leads && mayRestartElsewhere(vm, knowledge) ? end : null;
   }
 
   #schedule(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
     const { epoch, ending, host } = end;
-    const isOwnCrash = ending === 'crashed' && host === this.#known.self;
+    const isOwnCrash = ending === 'crashed' && host === this.#knowledge.self;
     const crashes = isOwnCrash ? this.#countCrash(vm, epoch, nowUs) : 0;
     if (crashes >= CRASHES_MAX) {
       this.#crashes = this.#crashes.filter((crash) => crash.vm !== vm);
@@ -131,36 +138,38 @@ export class RestartLoop {
   }
 
   #countCrash(vm: string, epoch: number, nowUs: number): number {
-    const recent = this.#crashes.filter(({ atUs }) => nowUs - atUs < CRASHES_WITHIN_US);
+    const recent = this.#crashes.filter(({ atUs }) => nowUs - atUs < CRASH_WINDOW_US);
     const isNew = !recent.some((crash) => crash.vm === vm && crash.epoch === epoch);
     this.#crashes = isNew ? [...recent, { vm, epoch, atUs: nowUs }] : recent;
     return this.#crashes.filter((crash) => crash.vm === vm).length;
   }
 
   #next(nowUs: number): readonly LoopEffect[] {
-    const known = this.#known;
-    if (!this.#phases.is('idle') || known.isShuttingDown()) return [];
+    const knowledge = this.#knowledge;
+    if (!this.#phases.is('idle') || knowledge.isShuttingDown()) return [];
     // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
     const [first] = [...this.#attempts]
-      .filter(([vm, { dueUs }]) => dueUs <= nowUs && !known.isOpening(vm) && !this.#slow.has(vm))
+      .filter(
+        ([vm, { dueUs }]) => dueUs <= nowUs && !knowledge.isOpening(vm) && !this.#slowVms.has(vm),
+      )
       .sort(([, a], [, b]) => a.dueUs - b.dueUs);
     if (first === undefined) return [];
     const [vm, { end, failedOn }] = first;
     this.#phases.enter('trying');
     this.#current = vm;
     const staysHere =
-      end.host === known.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, known));
+      end.host === knowledge.self && (failedOn.length === 0 || !mayRestartElsewhere(vm, knowledge));
     return [staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedOn }];
   }
 
-  #passOver(vm: string): void {
+  #skipSlowVm(vm: string): void {
     if (!this.#phases.is('trying') || vm !== this.#current) return;
-    this.#slow.add(vm);
+    this.#slowVms.add(vm);
     this.#phases.enter('idle');
   }
 
-  #tried({ vm, host, error }: Tried, nowUs: number): readonly LoopEffect[] {
-    if (!this.#slow.delete(vm)) this.#phases.enter('idle');
+  #onAttemptResult({ vm, host, error }: AttemptResult, nowUs: number): readonly LoopEffect[] {
+    if (!this.#slowVms.delete(vm)) this.#phases.enter('idle');
     const attempts = this.#attempts.get(vm);
     if (attempts === undefined) return [];
     const isRoundOver = host === null && attempts.failedOn.length > 0;

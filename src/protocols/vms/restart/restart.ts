@@ -2,7 +2,7 @@
  * Restarts a VM on this host, if it should run and nobody has stopped it meanwhile. It is an ordinary
  * boot, so the VM gets a new ownership epoch from the log before its process starts.
  */
-import { bootAction, notWanted, refusalOfHost } from '../boot.ts';
+import { bootAction, refusalOfHost, restartNoLongerWantedError } from '../boot.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -21,22 +21,22 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 export class Restart extends Procedure<Phase, void> {
-  constructor(vm: string, known: HostKnowledge) {
-    super(vm, known, TRANSITIONS);
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
   }
 
   protected advance(phase: Phase | 'new'): VmEffects<void> {
-    const { vm, known } = this;
+    const { vm, knowledge } = this;
     switch (phase) {
       case 'new':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        if (!isRestartWanted(vm, known)) return this.fail(notWanted(vm));
-        const closed = refusalOfHost(known);
-        if (closed !== null) return this.fail(closed);
-        const spec = known.bootSpec(vm, known.self);
+        if (!isRestartWanted(vm, knowledge)) return this.fail(restartNoLongerWantedError(vm));
+        const hostRefusal = refusalOfHost(knowledge);
+        if (hostRefusal !== null) return this.fail(hostRefusal);
+        const spec = knowledge.bootSpec(vm, knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('booting', { ...bootAction(vm, spec.value, known), isRestart: true });
+        return this.enter('booting', { ...bootAction(vm, spec.value, knowledge), isRestart: true });
       }
       case 'booting':
         return this.succeed();

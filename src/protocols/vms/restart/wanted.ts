@@ -8,7 +8,7 @@ import { isCurrent, supersedes } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */
-const RESTARTED: ReadonlySet<Ending> = new Set(['fenced', 'hostDown', 'crashed']);
+const RESTARTABLE_ENDINGS: ReadonlySet<Ending> = new Set(['fenced', 'hostDown', 'crashed']);
 
 const CAUSES: Readonly<Partial<Record<Ending, string>>> = {
   fenced: 'it is failing over to',
@@ -19,10 +19,14 @@ const CAUSES: Readonly<Partial<Record<Ending, string>>> = {
 };
 
 /** How the VM's last run ended. Null if it has run since. */
-export function lastEnd(vm: string, { log, pendingEnds }: HostKnowledge): RunEnd | null {
+export function lastRunEnd(vm: string, { log, pendingEnds }: HostKnowledge): RunEnd | null {
   const logged = log().wanted.ends.get(vm) ?? null;
-  const own = pendingEnds().get(vm);
-  return own && isCurrent(own, log().histories.get(vm)) && supersedes(own, logged) ? own : logged;
+  const pendingEnd = pendingEnds().get(vm);
+  return pendingEnd &&
+    isCurrent(pendingEnd, log().histories.get(vm)) &&
+    supersedes(pendingEnd, logged)
+    ? pendingEnd
+    : logged;
 }
 
 /** Whether an operator has stopped the VM's present run, which its host has not unregistered. */
@@ -36,64 +40,66 @@ export function endedVms({ log, pendingEnds }: HostKnowledge): readonly string[]
   return [...new Set([...log().wanted.ends.keys(), ...pendingEnds().keys()])];
 }
 
-export function isRestartWanted(vm: string, known: HostKnowledge): boolean {
-  const end = lastEnd(vm, known);
+export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
+  const end = lastRunEnd(vm, knowledge);
   if (end === null || end.ending === 'stopped') return false;
-  const isAutostart = end.host === known.self && known.hasAutostart(vm);
-  if (RESTARTED.has(end.ending)) return isAutostart || known.canFailOver(vm);
-  return isAutostart && end.bootId !== known.bootId;
+  const isAutostart = end.host === knowledge.self && knowledge.hasAutostart(vm);
+  if (RESTARTABLE_ENDINGS.has(end.ending)) return isAutostart || knowledge.canFailOver(vm);
+  return isAutostart && end.bootId !== knowledge.bootId;
 }
 
 /** Whether any host may restart the VM. Others learn that it should run only from the log. */
-export function mayRestartElsewhere(vm: string, known: HostKnowledge): boolean {
-  const logged = known.log().wanted.ends.get(vm);
+export function mayRestartElsewhere(vm: string, knowledge: HostKnowledge): boolean {
+  const logged = knowledge.log().wanted.ends.get(vm);
   return (
     logged !== undefined &&
-    RESTARTED.has(logged.ending) &&
-    trustsPeers(known) &&
-    known.canFailOver(vm)
+    RESTARTABLE_ENDINGS.has(logged.ending) &&
+    trustsPeers(knowledge) &&
+    knowledge.canFailOver(vm)
   );
 }
 
 /** Whether the VM has ended, but `dwcp vm stop` would still change its wanted state. */
-export function awaitsStop(vm: string, known: HostKnowledge): boolean {
-  const ending = lastEnd(vm, known)?.ending ?? 'stopped';
+export function awaitsStop(vm: string, knowledge: HostKnowledge): boolean {
+  const ending = lastRunEnd(vm, knowledge)?.ending ?? 'stopped';
   return ending === 'shutDown'
-    ? known.hasAutostart(vm)
-    : ending !== 'stopped' && known.isDefined(vm);
+    ? knowledge.hasAutostart(vm)
+    : ending !== 'stopped' && knowledge.isDefined(vm);
 }
 
 /** `ownObstacles` are why this host's restarts failed, which the log has later and shortened. */
 export function waitingVms(
-  known: HostKnowledge,
+  knowledge: HostKnowledge,
   ownObstacles: ReadonlyMap<string, Error>,
 ): readonly WaitingVm[] {
-  const log = known.log();
-  const dead = new Set(known.deadHosts());
-  const vms = new Set([...endedVms(known), ...log.list().map(({ vm }) => vm)]);
+  const log = knowledge.log();
+  const dead = new Set(knowledge.deadHosts());
+  const vms = new Set([...endedVms(knowledge), ...log.list().map(({ vm }) => vm)]);
   return [...vms].sort().flatMap((vm) => {
-    if (!known.isDefined(vm) || known.hasProcess(vm)) return [];
+    if (!knowledge.isDefined(vm) || knowledge.hasProcess(vm)) return [];
     const obstacle = ownObstacles.get(vm)?.message ?? log.wanted.obstacles.get(vm) ?? null;
-    const waitsFor = whyOff(vm, obstacle, dead, known);
+    const waitsFor = describeWhyOff(vm, obstacle, dead, knowledge);
     return waitsFor === null ? [] : { vm, waitsFor };
   });
 }
 
-function whyOff(
+function describeWhyOff(
   vm: string,
   obstacle: string | null,
   dead: ReadonlySet<string>,
-  known: HostKnowledge,
+  knowledge: HostKnowledge,
 ): string | null {
-  const entry = known.log().get(vm);
-  const end = lastEnd(vm, known);
+  const entry = knowledge.log().get(vm);
+  const end = lastRunEnd(vm, knowledge);
   const start = `dwcp vm start ${shellQuote(vm)}`;
   if (end?.ending === 'stopped') return null;
   if (obstacle !== null && (end !== null || dead.has(entry?.owner ?? ''))) return obstacle;
-  if (end === null) return entry && whyNeverRan(entry, known);
+  if (end === null) return entry && describeWhyNeverRan(entry, knowledge);
   const cause = CAUSES[end.ending];
   if (cause === undefined) return null;
-  const isCovered = RESTARTED.has(end.ending) && (known.hasAutostart(vm) || known.canFailOver(vm));
+  const isCovered =
+    RESTARTABLE_ENDINGS.has(end.ending) &&
+    (knowledge.hasAutostart(vm) || knowledge.canFailOver(vm));
   const next = isCovered
     ? 'a restart follows'
     : `run "${start}", or "dwcp vm stop" to leave it off`;
@@ -101,20 +107,23 @@ function whyOff(
 }
 
 /** For a VM that has changed its owner, and has not run since. */
-function whyNeverRan({ vm, owner, epoch, by }: VmOwnership, known: HostKnowledge): string | null {
-  if ((known.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
+function describeWhyNeverRan(
+  { vm, owner, epoch, by }: VmOwnership,
+  knowledge: HostKnowledge,
+): string | null {
+  if ((knowledge.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
   if (by.type === 'claimed' && by.operator === 'fencing')
     return `its failover to ${owner} has not finished; if that lasts: dwcp vm start ${shellQuote(vm)}`;
   // Only the destination can tell this from a switchover that is under way.
-  if (by.type === 'migrated' && owner === known.self && !known.isMigrating(vm))
+  if (by.type === 'migrated' && owner === knowledge.self && !knowledge.isMigrating(vm))
     return `it has no process on ${owner} after its migration; see whether ${by.from} has a frozen copy: dwcp vm list --all`;
   return null;
 }
 
 /** Warns of each VM on this host whose guest has not obeyed `vm stop`. */
-export function unfinishedStops(known: HostKnowledge): readonly string[] {
-  return [...known.log().wanted.ends.keys()]
-    .filter((vm) => known.hasProcess(vm) && isStopping(vm, known))
+export function unfinishedStops(knowledge: HostKnowledge): readonly string[] {
+  return [...knowledge.log().wanted.ends.keys()]
+    .filter((vm) => knowledge.hasProcess(vm) && isStopping(vm, knowledge))
     .map(
       (vm) =>
         `${vm} was asked to stop but still runs, and would not be restarted after a failure; if its guest is not shutting down: dwcp vm stop ${shellQuote(vm)} --force`,

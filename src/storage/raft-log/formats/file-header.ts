@@ -8,7 +8,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { ByteReader } from '../byte-reader.ts';
 import { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
-import { corrupt } from '../log-error.ts';
+import { corruptLogError } from '../log-error.ts';
 
 const FORMAT_VERSION = 1;
 const PREFIX_BYTES = 16;
@@ -57,7 +57,7 @@ export function readFileHeader(
   const isWhole = isOurs && !prefix.failed && length <= prefix.left;
   const end = at + PREFIX_BYTES + length;
   if (!isWhole || headerCrc(bytes.subarray(at, end)) !== crc) {
-    throw corrupt(file, at, 'its header is damaged');
+    throw corruptLogError(file, at, 'its header is damaged');
   }
   if (version !== FORMAT_VERSION) {
     const message = `unsupported file format of the cluster log: ${file}, offset ${at + 4}: format ${version}, this program reads ${FORMAT_VERSION}`;
@@ -68,7 +68,7 @@ export function readFileHeader(
   const body = new ByteReader(bytes, at + PREFIX_BYTES, end);
   const group = body.text(GROUP_BYTES_MAX);
   const replica = body.u64();
-  if (body.failed) throw corrupt(file, at, 'its header is damaged');
+  if (body.failed) throw corruptLogError(file, at, 'its header is damaged');
   if (group !== identity.group || replica !== identity.replica) {
     const message = `${file}, offset ${at + PREFIX_BYTES}: this cluster state file belongs to another host or cluster: to member ${replica} of "${group}", not to member ${identity.replica} of "${identity.group}"`;
     const hint = 'Check the data directory: it must never be used by another host or cluster.';

@@ -9,7 +9,7 @@ import type { RaftLogIdentity } from '../../../protocols/raft/log-storage.ts';
 import type { Snapshot } from '../../../protocols/raft/types.ts';
 import type { ByteReader } from '../byte-reader.ts';
 import type { ByteWriter } from '../byte-writer.ts';
-import { corrupt } from '../log-error.ts';
+import { corruptLogError } from '../log-error.ts';
 import { sectorEnd } from './batch-format.ts';
 import { MAGIC_SEGMENT, readFileHeader, writeFileHeader } from './file-header.ts';
 import { readPosition, readSnapshot, writePosition, writeSnapshot } from './record-format.ts';
@@ -78,7 +78,7 @@ export function readSegmentHeader(
     compacted: readOptional(body),
     lostEnd: readOptional(body),
   };
-  if (!body.isDone) throw corrupt(file, 0, 'its header is malformed');
+  if (!body.isDone) throw corruptLogError(file, 0, 'its header is malformed');
   return { header, end: sectorEnd(end) };
 }
 

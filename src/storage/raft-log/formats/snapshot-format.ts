@@ -7,7 +7,7 @@ import type { Snapshot } from '../../../protocols/raft/types.ts';
 import { ByteReader } from '../byte-reader.ts';
 import { ByteWriter } from '../byte-writer.ts';
 import { crc32c } from '../crc32c.ts';
-import { corrupt } from '../log-error.ts';
+import { corruptLogError } from '../log-error.ts';
 import { SECTOR_BYTES, sectorEnd } from './batch-format.ts';
 import { MAGIC_SNAPSHOT, readFileHeader, writeFileHeader } from './file-header.ts';
 import { readSnapshot, writeSnapshot } from './record-format.ts';
@@ -48,7 +48,7 @@ export function readSnapshotHeader(
 ): SnapshotLayout {
   const { body, end, crc } = readFileHeader(file, 0, MAGIC_SNAPSHOT, identity, name);
   const snapshot = readSnapshot(body);
-  if (!body.isDone) throw corrupt(name, 0, 'its header is malformed');
+  if (!body.isDone) throw corruptLogError(name, 0, 'its header is malformed');
   return layoutOf(snapshot, end, crc);
 }
 

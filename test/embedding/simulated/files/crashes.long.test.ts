@@ -23,12 +23,12 @@ function crashing(agent: Agent, seed: number, crashes: number, everyUs = CRASH_E
 /** All that `look` finds after a crash that follows `write`, over many crashes. */
 async function outcomes(
   write: (files: Files, directory: string) => Promise<unknown>,
-  look: (files: Files, directory: string) => Promise<unknown>,
+  inspect: (files: Files, directory: string) => Promise<unknown>,
 ): Promise<unknown[]> {
   const found: unknown[] = [];
   let starts = 0;
   const agent: Agent = async (_, { files }) => {
-    if (starts > 0) found.push(await look(files, `/${starts}`).catch(({ code }) => code));
+    if (starts > 0) found.push(await inspect(files, `/${starts}`).catch(({ code }) => code));
     starts += 1;
     await files.mkdir(`/${starts}`);
     await write(files, `/${starts}`);

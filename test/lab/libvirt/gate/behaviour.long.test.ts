@@ -40,8 +40,8 @@ function hostOf(host: LabHost): Host {
       new Promise((resolve, reject) =>
         daemon.connect((opened) => {
           if (!opened.ok) return reject(opened.error);
-          const keep = opened.value.keep.bind(opened.value);
-          opened.value.keep = (label, done) =>
+          const keep = opened.value.startKeeper.bind(opened.value);
+          opened.value.startKeeper = (label, done) =>
             keep(label, (kept) => {
               if (kept.ok) keepers.push(kept.value.pid);
               done(kept);

@@ -80,21 +80,21 @@ export class Campaign {
     const { lab } = this;
     const { victim, step, delayMs } = fault;
     const sides = this.#sides(plan);
-    const witness = sides[fault.witness];
-    const path = lab.host(witness).file(FAIL_POINT);
+    const failPointHost = sides[fault.failPointSide];
+    const path = lab.host(failPointHost).file(FAIL_POINT);
     const host = victim === 'link' ? null : lab.host(sides[victim.side]);
     const part = victim === 'link' ? null : victim.part;
-    const killsItself = part === 'agent' && host?.name === witness;
+    const killsItself = part === 'agent' && host?.name === failPointHost;
     const action = host === null ? 'cutLink' : killsItself ? 'kill' : 'stop';
-    const agent = lab.host(witness).pids(/faulty-agent/)[0] ?? assert.fail('no agent runs');
+    const agent = lab.host(failPointHost).pids(/faulty-agent/)[0] ?? assert.fail('no agent runs');
     armFailPoint(path, { step, action, skip: 0, delayMs });
-    const moving = this.#migrate(plan).catch((error: Error) => error);
+    const migration = this.#migrate(plan).catch((error: Error) => error);
     try {
       const isReached = (): boolean => !isArmed(path) && (action !== 'stop' || isFrozen(agent));
       await until(isReached, step, {
         ...PATIENTLY,
         everyMs: 5,
-        seen: () => moving.then(describeEnding),
+        seen: () => migration.then(describeEnding),
       });
       if (part === 'agent') await lab.killAgent(host?.name ?? '');
       if (part === 'libvirtd') await host?.killDaemon();
@@ -108,7 +108,7 @@ export class Campaign {
     // libvirtd kills a waiting QEMU when it restarts. After the commit, only an operator can help.
     const mayClaim = part === 'libvirtd' && host?.name === sides.destination;
     const result = await this.#settle(plan, mayClaim);
-    const ending = await moving;
+    const ending = await migration;
     assertNoDifference(ending);
     if (!(ending instanceof Error)) assert.equal(result, 'moved');
     return {

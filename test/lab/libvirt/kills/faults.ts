@@ -3,13 +3,13 @@ import { Draw } from '../../../integration/faults/draw.ts';
 
 export type Side = 'source' | 'destination';
 
-export const PARTS = ['agent', 'libvirtd', 'keeper'] as const;
-export type Victim = { readonly side: Side; readonly part: (typeof PARTS)[number] } | 'link';
+export const COMPONENTS = ['agent', 'libvirtd', 'keeper'] as const;
+export type Victim = { readonly side: Side; readonly part: (typeof COMPONENTS)[number] } | 'link';
 
 export interface Fault {
   readonly victim: Victim;
   /** The host whose agent reaches `step`, and waits there until the victim is dead. */
-  readonly witness: Side;
+  readonly failPointSide: Side;
   readonly step: string;
   /** Puts the fault inside the work that begins at `step`. */
   readonly delayMs: number;
@@ -27,7 +27,7 @@ const STEPS: Readonly<Record<Side, readonly string[]>> = {
   ],
 };
 const VICTIMS: readonly Victim[] = [
-  ...PARTS.flatMap((part) => [
+  ...COMPONENTS.flatMap((part) => [
     { side: 'source', part } as const,
     { side: 'destination', part } as const,
   ]),
@@ -37,8 +37,10 @@ const VICTIMS: readonly Victim[] = [
 const PHASE_MS = 60;
 
 const EVERY_FAULT = new Draw(1).shuffled(
-  (['source', 'destination'] as const).flatMap((witness) =>
-    STEPS[witness].flatMap((step) => VICTIMS.map((victim) => ({ victim, witness, step }))),
+  (['source', 'destination'] as const).flatMap((failPointSide) =>
+    STEPS[failPointSide].flatMap((step) =>
+      VICTIMS.map((victim) => ({ victim, failPointSide, step })),
+    ),
   ),
 );
 

@@ -21,7 +21,7 @@ const PREPARED: PreparedFacts = {
   isPlainTcp: false,
   isBaseline: false,
   copiesDisks: false,
-  setback: null,
+  previousFailure: null,
   awaitsSwitchover: true,
 };
 
@@ -73,7 +73,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
     [choose({ isLimited: true }), /because the link has a bandwidth limit$/],
     [choose({ awaitsSwitchover: false }), /does not let dwcp time the switchover$/],
     [choose({ offer }), /the destination offers none$/],
-    [choose({ setback: 'it broke' }), /^private; it broke$/],
+    [choose({ previousFailure: 'it broke' }), /^private; it broke$/],
   ] as const) {
     assert.equal(path.ticket, undefined);
     assert.match(path.memory.reason ?? '', reason);

@@ -8,12 +8,12 @@ import {
 import { DwcpError } from '../../../../src/util/errors.ts';
 import { Bench, TIMEOUT } from './bench.ts';
 
-type Direct = Bench<DirectTag, DirectInput>;
+type DirectSourceBench = Bench<DirectTag, DirectInput>;
 
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
-function pausing(hasDisks = false, status = 'running'): Direct {
-  const bench: Direct = new Bench(
+function pausing(hasDisks = false, status = 'running'): DirectSourceBench {
+  const bench: DirectSourceBench = new Bench(
     new DirectSource('vm', false, { socketPath: '/out', hasDisks, mayNest: false }),
   );
   bench.send({ type: 'stopAndCopy' }).status(status);
@@ -21,11 +21,11 @@ function pausing(hasDisks = false, status = 'running'): Direct {
   return bench.answer('checkUnchanged').answer('migrate-set-capabilities').answer('migrate');
 }
 
-function inLastRound(hasDisks = false): Direct {
+function inLastRound(hasDisks = false): DirectSourceBench {
   return pausing(hasDisks).event('MIGRATION', { status: 'pre-switchover' });
 }
 
-function fencing(): Direct {
+function freezingSource(): DirectSourceBench {
   const bench = inLastRound().answer('checkRamLeftOut').answer('lastRound');
   return bench.answer('migrate-continue').send({ type: 'fence' });
 }
@@ -34,7 +34,7 @@ test('the last scan waits for QEMU to pause, and the device state is sent after 
   assert.deepEqual(pausing().event('STOP').pending, []);
   assert.deepEqual(inLastRound().answer('checkRamLeftOut').pending, ['lastRound']);
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
-  const bench = fencing().status('finish-migrate').answer('checkUnchanged').answer('freeze');
+  const bench = freezingSource().status('finish-migrate').answer('checkUnchanged').answer('freeze');
   assert.deepEqual(bench.results, ['stopAndCopy ok', 'fence ok']);
 });
 
@@ -56,9 +56,9 @@ test('a VM that the operator had paused is marked to stay paused at the destinat
 
 test('a VM that changed, runs, or has run again is not frozen for switchover', () => {
   for (const bench of [
-    fencing().status('finish-migrate').answer('checkUnchanged', CHANGED),
-    fencing().answer('checkUnchanged').status('running'),
-    fencing().status('finish-migrate').event('RESUME').answer('checkUnchanged'),
+    freezingSource().status('finish-migrate').answer('checkUnchanged', CHANGED),
+    freezingSource().answer('checkUnchanged').status('running'),
+    freezingSource().status('finish-migrate').event('RESUME').answer('checkUnchanged'),
   ]) {
     assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
   }
@@ -69,15 +69,15 @@ test('a QEMU that hangs while it pauses fails the switchover', () => {
   assert.deepEqual([bench.results, bench.tick().pending], [['stopAndCopy ERR_DWCP_TIMEOUT'], []]);
 });
 
-function throttled(): Direct {
-  const bench: Direct = new Bench(
+function throttled(): DirectSourceBench {
+  const bench: DirectSourceBench = new Bench(
     new DirectSource('vm', false, { socketPath: '/out', hasDisks: false, mayNest: false }),
   );
   const cpus = [{ 'thread-id': 7 }, { 'thread-id': 7 }, { 'thread-id': 'eight' }];
   return bench.send({ type: 'throttle', percent: 25 }).answer('query-cpus-fast', cpus);
 }
 
-function isLifted({ effects }: Direct): boolean {
+function isLifted({ effects }: DirectSourceBench): boolean {
   return effects.some(({ type }) => type === 'liftThrottle');
 }
 
@@ -114,7 +114,7 @@ test('no device state is sent after an abort', () => {
 test('QEMU is not told to migrate in a run state that is not known to be safe', () => {
   for (const status of ['restore-vm', 'save-vm', 'debug', 'of-a-later-qemu']) {
     const options = { socketPath: '/out', hasDisks: false, mayNest: false };
-    const bench: Direct = new Bench(new DirectSource('vm', false, options));
+    const bench: DirectSourceBench = new Bench(new DirectSource('vm', false, options));
     bench.send({ type: 'stopAndCopy' }).status(status).answer('checkUnchanged');
     assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_STATE']]);
   }

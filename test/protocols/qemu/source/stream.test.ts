@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { StartOver } from '../../../../src/protocols/migration/errors.ts';
+import { StartOverError } from '../../../../src/protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -135,7 +135,9 @@ function dedicated(): Stream {
 
 function startsOver(bench: Stream): string | null {
   const outcome = bench.effects.at(-1)?.outcome;
-  return outcome?.ok === false && outcome.error instanceof StartOver ? outcome.error.message : null;
+  return outcome?.ok === false && outcome.error instanceof StartOverError
+    ? outcome.error.message
+    : null;
 }
 
 test('a round over a dedicated connection restarts when the link comes to need the transfer engine', () => {

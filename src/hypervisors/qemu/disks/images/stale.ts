@@ -3,7 +3,7 @@
  * arrived only partly, lacks writes.
  */
 import { resolve } from 'node:path';
-import { refuseStale } from '../../../../protocols/vmm/disks/records.ts';
+import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
 import { filesOpenIn } from '../../../image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
@@ -18,7 +18,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
-  refuseStale(
+  checkImagesCurrent(
     ImageRecords.strict(dataDir).checked(vm),
     texts.map((text) => resolve(text)),
   );
@@ -29,7 +29,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * argument names, such as backing files.
  */
 export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
-  refuseStale(ImageRecords.strict(dataDir).checked(vm), filesOpenIn(pid) ?? []);
+  checkImagesCurrent(ImageRecords.strict(dataDir).checked(vm), filesOpenIn(pid) ?? []);
 }
 
 /**
@@ -38,5 +38,5 @@ export function refuseStaleProcess(dataDir: string, vm: string, pid: number): vo
  * them.
  */
 export function refuseStaleDestination(dataDir: string, pid: number): void {
-  refuseStale(ImageRecords.strict(dataDir), filesOpenIn(pid) ?? [], ['left']);
+  checkImagesCurrent(ImageRecords.strict(dataDir), filesOpenIn(pid) ?? [], ['left']);
 }

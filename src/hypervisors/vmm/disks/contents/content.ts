@@ -7,18 +7,18 @@ import type { BigIntStats } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
-import type { Content } from '../../../../ports/file-content.ts';
+import type { FileFingerprint } from '../../../../ports/file-content.ts';
 import { fingerprintOfImage, identityOf, withFile } from '../../../image-files.ts';
 
 const hash = z.string().max(128);
-export const contentSchema: z.ZodType<Content> = z.object({
+export const contentSchema: z.ZodType<FileFingerprint> = z.object({
   samples: hash,
   stamp: hash.nullable(),
   digest: hash.nullable(),
 });
 
 /** `unproven`: the samples are equal, and nothing more is known. `unread`: hashing goes on. */
-export type Verdict = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';
+export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';
 
 /** Smaller files are always hashed, which takes a fraction of a second. */
 const SMALL_BYTES = 256 * 2 ** 20;
@@ -34,58 +34,72 @@ const DIGESTS_MAX = 256;
 
 const digests = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
 /** The samples of files, by version. */
-const sampled = new Map<string, string>();
+const samplesByVersion = new Map<string, string>();
 
 /** Null if the file cannot be read. A large file is hashed unless it `isShared`, or until `untilMs`. */
 export async function readContent(
   file: string,
   isShared: boolean,
   untilMs?: number,
-): Promise<Content | null> {
-  const found = await look(file);
+): Promise<FileFingerprint | null> {
+  const found = await inspectFile(file);
   if (found === null) return null;
   const { samples, stamp, isSmall } = found;
   if (isShared && !isSmall) return { samples, stamp, digest: null };
   const hashing = digestOf(file, found);
-  return { samples, stamp, digest: await (untilMs === undefined ? hashing : by(untilMs, hashing)) };
+  return {
+    samples,
+    stamp,
+    digest: await (untilMs === undefined ? hashing : hashBeforeDeadline(untilMs, hashing)),
+  };
 }
 
 /** Compares this host's `file` with another host's. Waits for its hash until `untilMs`. */
 export async function compareContent(
   file: string,
-  theirs: Content,
+  sourceContent: FileFingerprint,
   untilMs: number,
-): Promise<Verdict> {
-  const found = await look(file);
+): Promise<ContentComparison> {
+  const found = await inspectFile(file);
   if (found === null) return 'missing';
-  if (found.samples !== theirs.samples) return 'different';
-  if (found.stamp !== null && found.stamp === theirs.stamp) return 'equal';
-  if (theirs.digest === null) return differInInodeAtMost(found, theirs) ? 'equal' : 'unproven';
-  const digest = await by(untilMs, digestOf(file, found));
+  if (found.samples !== sourceContent.samples) return 'different';
+  if (found.stamp !== null && found.stamp === sourceContent.stamp) return 'equal';
+  if (sourceContent.digest === null)
+    return differInInodeAtMost(found, sourceContent) ? 'equal' : 'unproven';
+  const digest = await hashBeforeDeadline(untilMs, digestOf(file, found));
   if (digest === null) return 'unread';
-  return digest === theirs.digest ? 'equal' : 'different';
+  return digest === sourceContent.digest ? 'equal' : 'different';
 }
 
 /** Some network file systems, such as SMB with `noserverino`, number their inodes on each host. */
-function differInInodeAtMost({ stamp: own }: Found, { stamp: theirs }: Content): boolean {
+function differInInodeAtMost(
+  { stamp: ownStamp }: InspectedFile,
+  { stamp: sourceContent }: FileFingerprint,
+): boolean {
   const sizeAndTimes = (stamp: string): string => stamp.slice(stamp.indexOf(' '));
-  return own !== null && theirs !== null && sizeAndTimes(own) === sizeAndTimes(theirs);
+  return (
+    ownStamp !== null &&
+    sourceContent !== null &&
+    sizeAndTimes(ownStamp) === sizeAndTimes(sourceContent)
+  );
 }
 
-function by(untilMs: number, hashing: Promise<string>): Promise<string | null> {
+function hashBeforeDeadline(untilMs: number, hashing: Promise<string>): Promise<string | null> {
   const waiting = new AbortController();
-  const late = delay(Math.max(0, untilMs - performance.now()), null, { signal: waiting.signal });
-  return Promise.race([hashing, late]).finally(() => waiting.abort());
+  const deadlineTimer = delay(Math.max(0, untilMs - performance.now()), null, {
+    signal: waiting.signal,
+  });
+  return Promise.race([hashing, deadlineTimer]).finally(() => waiting.abort());
 }
 
-interface Found extends Omit<Content, 'digest'> {
+interface InspectedFile extends Omit<FileFingerprint, 'digest'> {
   /** Changes whenever the content may have. */
   readonly version: string;
   readonly isSmall: boolean;
   readonly isSettled: boolean;
 }
 
-async function look(file: string): Promise<Found | null> {
+async function inspectFile(file: string): Promise<InspectedFile | null> {
   const found = await statusOf(file);
   if (found === null) return null;
   const { dev, rdev, ino, size, mtimeNs, ctimeNs, ctimeMs } = found;
@@ -93,12 +107,12 @@ async function look(file: string): Promise<Found | null> {
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
   const version = `${dev} ${stamp}`;
   const isSettled = Math.abs(Date.now() - Number(ctimeMs)) > SETTLED_MS;
-  const samples = sampled.get(version) ?? (await fingerprintOfImage(file));
+  const samples = samplesByVersion.get(version) ?? (await fingerprintOfImage(file));
   if (samples === null) return null;
   if (found.isBlockDevice())
     return { samples, stamp: null, version: `${rdev} ${samples}`, isSmall: false, isSettled: true };
-  if (sampled.size >= DIGESTS_MAX) sampled.clear();
-  if (isSettled) sampled.set(version, samples);
+  if (samplesByVersion.size >= DIGESTS_MAX) samplesByVersion.clear();
+  if (isSettled) samplesByVersion.set(version, samples);
   return { samples, stamp, version, isSmall: size <= SMALL_BYTES, isSettled };
 }
 
@@ -108,11 +122,13 @@ async function statusOf(file: string): Promise<BigIntStats | null> {
   return withFile(file, 'r', (handle) => handle.stat({ bigint: true })).catch(() => null);
 }
 
-function digestOf(file: string, { version, stamp, isSettled }: Found): Promise<string> {
+function digestOf(file: string, { version, stamp, isSettled }: InspectedFile): Promise<string> {
   if (!isSettled) return hashFile(file);
-  const known = digests.get(version);
-  const isValid = known !== undefined && performance.now() < known.untilMs;
-  const entry = isValid ? known : { digest: hashFile(file), untilMs: Number.POSITIVE_INFINITY };
+  const cachedDigest = digests.get(version);
+  const isValid = cachedDigest !== undefined && performance.now() < cachedDigest.untilMs;
+  const entry = isValid
+    ? cachedDigest
+    : { digest: hashFile(file), untilMs: Number.POSITIVE_INFINITY };
   // The map keeps the order of insertion, so its first key was used least recently.
   digests.delete(version);
   digests.set(version, entry);

@@ -5,21 +5,28 @@
 import { lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
-import { TEMPORARY } from '../../../../protocols/vmm/open-images.ts';
+import { TEMPORARY_OVERLAY } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
 import { filesOpenIn, identityOf } from '../../../image-files.ts';
 import { type DriveDefinition, idOf, type MediumDefinition } from '../../definition.ts';
-import { folderOf } from '../../find-process.ts';
-import { placed } from '../../inventory.ts';
+import { workingDirectoryOf } from '../../find-process.ts';
+import { resolveImagePath } from '../../inventory.ts';
 
 /** For each such path, the path in `/proc` of the file that QEMU has. Null if that is unknown. */
 export type LostFiles = ReadonlyMap<string, string | null>;
 
 /** The medium's file and its backing files, nearest first. */
-export function filesOf({ file, backingFiles }: MediumDefinition, folder: string): string[] {
+export function filesOf(
+  { file, backingFiles }: MediumDefinition,
+  workingDirectory: string,
+): string[] {
   // QEMU lists a filter as an image of its own, on the same file.
-  return [...new Set([file, ...backingFiles].map((name) => placed(imageFile(name), folder)))];
+  return [
+    ...new Set(
+      [file, ...backingFiles].map((name) => resolveImagePath(imageFile(name), workingDirectory)),
+    ),
+  ];
 }
 
 /** QEMU reads such a drive once, into memory that migrates with the VM. */
@@ -27,27 +34,30 @@ export function isFirmware({ name, device, medium }: DriveDefinition): boolean {
   return medium?.isReadOnly === true && /^pflash\d|\.flash\d/.test(`${name} ${device}`);
 }
 
-export function findLost(
+export function findLostFiles(
   drives: readonly DriveDefinition[],
   pid: number,
-  folder: string,
+  workingDirectory: string,
 ): LostFiles {
   const descriptors = filesOpenIn(pid);
   if (descriptors === null) return new Map();
   const open = new Map(descriptors.map((path) => [inodeOf(path), path]));
   open.delete(null);
   const files = drives
-    .flatMap(({ medium }) => (medium === null ? [] : filesOf(medium, folder)))
+    .flatMap(({ medium }) => (medium === null ? [] : filesOf(medium, workingDirectory)))
     .filter((file) => file.startsWith('/'));
   const lost = [...new Set(files)].filter((file) => !open.has(inodeOf(file)));
   if (lost.length === 0) return new Map();
   for (const file of files) open.delete(inodeOf(file));
   const others = [...open.values()].filter(isReadOnlyFile);
-  const found = new Map(lost.map((file) => [file, deletedAs(file, [...open.values()])]));
+  const found = new Map(
+    lost.map((file) => [file, findDeletedDescriptor(file, [...open.values()])]),
+  );
   // The kernel does not tell a renamed file's former name, so it is known only if it alone is left.
   const unnamed = lost.filter((file) => found.get(file) === null);
-  const left = others.filter((path) => ![...found.values()].includes(path));
-  if (unnamed.length === 1 && left.length === 1) found.set(unnamed[0] as string, left[0] as string);
+  const unmatchedPaths = others.filter((path) => ![...found.values()].includes(path));
+  if (unnamed.length === 1 && unmatchedPaths.length === 1)
+    found.set(unnamed[0] as string, unmatchedPaths[0] as string);
   return found;
 }
 
@@ -55,18 +65,18 @@ export function findLost(
  * Throws for a lost file that the migration cannot do without. `known` lists those that were lost
  * when the VM was described, and are therefore copied or compared.
  */
-export function refuseLost(
+export function refuseLostFiles(
   drive: DriveDefinition,
   files: readonly string[],
   lost: LostFiles,
-  known: readonly string[],
+  knownPaths: readonly string[],
 ): void {
   if (isFirmware(drive)) return;
   for (const [depth, file] of files.entries()) {
     const open = lost.get(file);
     const isWritten = depth === 0 && drive.medium?.isReadOnly === false;
-    if (open === undefined || (open !== null && !isWritten && known.includes(file))) continue;
-    if (TEMPORARY.test(file)) throw temporary(drive);
+    if (open === undefined || (open !== null && !isWritten && knownPaths.includes(file))) continue;
+    if (TEMPORARY_OVERLAY.test(file)) throw temporaryOverlayError(drive);
     const what = `cannot migrate the VM: the file that QEMU has open for disk "${idOf(drive.name)}" is not ${file} any more: that file was renamed, replaced or removed while the VM ran`;
     const remedy =
       open !== null && !isWritten
@@ -79,7 +89,7 @@ export function refuseLost(
 }
 
 /** Adds a caution to advice that involves a restart, if that would lose a file. */
-export function cautioned(
+export function withLostFileCaution(
   error: unknown,
   drives: readonly DriveDefinition[],
   pid: number,
@@ -87,14 +97,14 @@ export function cautioned(
   if (!(error instanceof DwcpError) || !/start the VM|restart/i.test(error.hint ?? ''))
     return error;
   const disks = drives.filter((drive) => !isFirmware(drive));
-  const [file, open] = [...findLost(disks, pid, folderOf(pid))][0] ?? [];
+  const [file, open] = [...findLostFiles(disks, pid, workingDirectoryOf(pid))][0] ?? [];
   if (file === undefined) return error;
   const where = open ? `, which can be read as ${open}` : '';
   const hint = `Do not stop the VM yet: ${file} was removed or replaced, and QEMU may have the only copy${where}. Restore that file first. ${error.hint}`;
   return new DwcpError(error.code, error.message, { hint, cause: error });
 }
 
-function temporary({ name }: DriveDefinition): DwcpError {
+function temporaryOverlayError({ name }: DriveDefinition): DwcpError {
   const what = `cannot migrate the VM: disk "${idOf(name)}" has its writes in a temporary file (snapshot=on)`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: "Move the disk to a file with QEMU's drive-mirror. Stopping the VM discards those writes.",
@@ -104,12 +114,12 @@ function temporary({ name }: DriveDefinition): DwcpError {
 /** The key in the launch data for the files that were lost when the VM was described. */
 export const LOST_FILES = 'lostFiles';
 
-export function lostFilesIn(launch: Readonly<Record<string, unknown>>): readonly string[] {
+export function parseLostFiles(launch: Readonly<Record<string, unknown>>): readonly string[] {
   const files = launch[LOST_FILES];
   return Array.isArray(files) ? files.map(String) : [];
 }
 
-function deletedAs(file: string, descriptors: readonly string[]): string | null {
+function findDeletedDescriptor(file: string, descriptors: readonly string[]): string | null {
   const real = attempt(() => join(realpathSync(dirname(file)), basename(file)));
   const link = `${real.ok ? real.value : file} (deleted)`;
   const found = descriptors.filter((path) => linkOf(path) === link);

@@ -6,17 +6,17 @@ import { lstatSync, statSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { uptime } from 'node:os';
 import { z } from 'zod';
-import type { Content } from '../../../../ports/file-content.ts';
-import type { DiskTerms } from '../../../../ports/vmm/disk-terms.ts';
-import type { RemarkList } from '../../../../protocols/migration/remarks.ts';
+import type { FileFingerprint } from '../../../../ports/file-content.ts';
+import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
+import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { identityOf, isDevice, isOnNetworkStorage, mountOf } from '../../../image-files.ts';
-import { readStartTicks } from '../../../process-fence.ts';
+import { readStartTicks } from '../../../process-control.ts';
 import { readCommandLine, Settings } from '../../command-line.ts';
 import { type DriveDefinition, idOf } from '../../definition.ts';
-import { placed } from '../../inventory.ts';
-import { SELDOM } from '../../parse-options.ts';
+import { resolveImagePath } from '../../inventory.ts';
+import { JITLESS_PARSE_OPTIONS } from '../../parse-options.ts';
 import { contentSchema, readContent } from './content.ts';
 import { filesOf, isFirmware, LOST_FILES, type LostFiles } from './lost-files.ts';
 
@@ -31,20 +31,20 @@ export interface NamedFile {
   readonly use: (typeof USES)[number];
   /** The disk's name, or the QEMU option that names the file. */
   readonly user: string;
-  readonly content: Content;
+  readonly content: FileFingerprint;
   /** The operator says that all hosts share the file, so equal samples are enough. */
   readonly isDeclared: boolean;
   /** Where the source can still read a file that was removed or replaced under QEMU. */
   readonly openAs: string | null;
 }
 
-export interface NamedFileParts {
+export interface NamedFileInputs {
   readonly drives: readonly DriveDefinition[];
   readonly args: readonly string[];
-  readonly folder: string;
+  readonly workingDirectory: string;
   readonly pid: number;
   readonly sharedDisks: readonly string[];
-  readonly disks: DiskTerms;
+  readonly disks: DiskParameters;
   readonly lost: LostFiles;
 }
 
@@ -53,7 +53,7 @@ export const NAMED_FILES = 'namedFiles';
 const FILES_MAX = 256;
 const TICK_MS = 10;
 /** QEMU has read its kernel this long after it started. */
-const READ_WITHIN_MS = 500;
+const READ_TIMEOUT_MS = 500;
 const BOOT_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
 
 const path = z.string().startsWith('/').max(4096);
@@ -71,8 +71,8 @@ const schema: z.ZodType<readonly NamedFile[]> = z
   .max(FILES_MAX);
 
 /** Empty if the source runs an older release. */
-export function namedFilesIn(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES] ?? [], SELDOM);
+export function parseNamedFiles(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
+  const { data } = schema.safeParse(launch[NAMED_FILES] ?? [], JITLESS_PARSE_OPTIONS);
   if (data !== undefined) return data;
   const what = `the source sent an invalid list of the VM's read-only files, or more than ${FILES_MAX}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
@@ -82,14 +82,14 @@ export function namedFilesIn(launch: Readonly<Record<string, unknown>>): readonl
 
 /** Returns the keys to add to the launch data. */
 export async function describeFiles(
-  parts: NamedFileParts,
-  remarks: RemarkList,
+  inputs: NamedFileInputs,
+  warnings: WarningCollector,
 ): Promise<Readonly<Record<string, unknown>>> {
-  const { sharedDisks, disks, lost } = parts;
+  const { sharedDisks, disks, lost } = inputs;
   const asserted = disks.shared.flatMap(({ file, inode }) => (inode === null ? file : []));
   const declared = [...sharedDisks.map(imageFile), ...asserted];
-  const named: NamedFile[] = [];
-  for (const { file, use, user } of [...diskFiles(parts), ...bootFiles(parts, remarks)]) {
+  const namedFiles: NamedFile[] = [];
+  for (const { file, use, user } of [...diskFiles(inputs), ...bootFiles(inputs, warnings)]) {
     const openAs = lost.get(file) ?? null;
     const isDeclared = declared.includes(file) && openAs === null;
     // Another host may be writing to a shared device, unless it is a backing file.
@@ -97,54 +97,55 @@ export async function describeFiles(
     if (!file.startsWith('/') || lost.get(file) === null || mayChange) continue;
     const isShared = openAs === null && (isDeclared || (await seemsShared(file, declared)));
     const content = await readContent(openAs ?? file, isShared);
-    if (content !== null) named.push({ file, use, user, content, isDeclared, openAs });
-    else remarks.warn(`${file} is not compared with the destination's: the agent cannot read it`);
+    if (content !== null) namedFiles.push({ file, use, user, content, isDeclared, openAs });
+    else warnings.warn(`${file} is not compared with the destination's: the agent cannot read it`);
   }
-  expectComparison(named, parts, remarks);
-  return { [NAMED_FILES]: named, [LOST_FILES]: [...lost.keys()] };
+  expectComparison(namedFiles, inputs, warnings);
+  return { [NAMED_FILES]: namedFiles, [LOST_FILES]: [...lost.keys()] };
 }
 
-let hashing: Promise<unknown> = Promise.resolve();
+let hashQueueTail: Promise<unknown> = Promise.resolve();
 
 /**
  * Hashes a VM's small boot files in the background, so that its migration need not wait for that.
  * One file is read at a time, however many VMs an agent adopts. Errors are left to the migration.
  */
-export async function hashBootFiles(parts: BootParts): Promise<void> {
-  for (const { file } of bootFilesIn(parts)) {
+export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
+  for (const { file } of bootFilesOfArgs(inputs)) {
     // `readContent` looks at the file on the event loop, so first see that its storage answers.
     const read = async (): Promise<unknown> =>
       (await stat(file)).isFile() && readContent(file, true);
-    hashing = hashing.then(read).catch(() => {});
+    hashQueueTail = hashQueueTail.then(read).catch(() => {});
   }
-  await hashing;
+  await hashQueueTail;
 }
 
 /** An older destination compares nothing, and cannot put a filter on a copied disk. */
 function expectComparison(
-  named: readonly NamedFile[],
-  { drives, disks }: NamedFileParts,
-  remarks: RemarkList,
+  namedFiles: readonly NamedFile[],
+  { drives, disks }: NamedFileInputs,
+  warnings: WarningCollector,
 ): void {
-  const vital = named.filter(({ use }) => use !== 'firmware' && use !== 'copied');
+  const vital = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
   const kept = vital.find(({ openAs }) => openAs !== null);
   const filtered = disks.copied.find(({ file, format }) =>
     drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
   );
-  if (kept !== undefined) remarks.expect(NAMED_FILES, `its replaced file ${kept.file}`, 'refuse');
-  else if (filtered !== undefined) remarks.expect(NAMED_FILES, `disk "${filtered.name}"`, 'refuse');
+  if (kept !== undefined) warnings.expect(NAMED_FILES, `its replaced file ${kept.file}`, 'refuse');
+  else if (filtered !== undefined)
+    warnings.expect(NAMED_FILES, `disk "${filtered.name}"`, 'refuse');
   else if (vital.length > 0)
-    remarks.expect(NAMED_FILES, 'the check that its read-only files are the same there', 'warn');
+    warnings.expect(NAMED_FILES, 'the check that its read-only files are the same there', 'warn');
 }
 
-type BootParts = Pick<NamedFileParts, 'args' | 'folder'>;
-type Use = Pick<NamedFile, 'file' | 'use' | 'user'>;
+type BootFileInputs = Pick<NamedFileInputs, 'args' | 'workingDirectory'>;
+type FileUse = Pick<NamedFile, 'file' | 'use' | 'user'>;
 
-function diskFiles({ drives, folder, disks }: NamedFileParts): readonly Use[] {
-  return drives.flatMap((drive): readonly Use[] => {
+function diskFiles({ drives, workingDirectory, disks }: NamedFileInputs): readonly FileUse[] {
+  return drives.flatMap((drive): readonly FileUse[] => {
     if (drive.medium === null) return [];
     const { isReadOnly, nodeName } = drive.medium;
-    const files = filesOf(drive.medium, folder);
+    const files = filesOf(drive.medium, workingDirectory);
     const copy = disks.copied.find(({ file }) => file === files[0]);
     // A writable copy is compared block by block, with whatever backing file it gets.
     if (copy !== undefined) {
@@ -154,19 +155,19 @@ function diskFiles({ drives, folder, disks }: NamedFileParts): readonly Use[] {
     const user = idOf(drive.name).startsWith('/') ? nodeName : idOf(drive.name);
     const own = isFirmware(drive) ? 'firmware' : 'medium';
     return files
-      .map((file, depth): Use => ({ file, user, use: depth === 0 ? own : 'backing' }))
+      .map((file, depth): FileUse => ({ file, user, use: depth === 0 ? own : 'backing' }))
       .slice(isReadOnly ? 0 : 1);
   });
 }
 
 /** QEMU reads these files at its start, and boots from them again whenever the guest reboots. */
-function bootFilesIn({ args, folder }: BootParts): readonly Use[] {
-  return readCommandLine(args).flatMap(({ name, value }): readonly Use[] => {
+function bootFilesOfArgs({ args, workingDirectory }: BootFileInputs): readonly FileUse[] {
+  return readCommandLine(args).flatMap(({ name, value }): readonly FileUse[] => {
     const settings = Settings.read(value ?? '', name === 'fw_cfg' ? 'name' : 'type');
     const inMachine = (key: string): string | null =>
       name === 'machine' || name === 'M' ? settings.get(key) : null;
-    const as = (use: Use['use'], user: string, file: string | null): readonly Use[] =>
-      file ? [{ file: placed(file, folder), use, user }] : [];
+    const as = (use: FileUse['use'], user: string, file: string | null): readonly FileUse[] =>
+      file ? [{ file: resolveImagePath(file, workingDirectory), use, user }] : [];
     return [
       ...BOOT_OPTIONS.flatMap((key) =>
         as('boot', `-${key}`, name === key ? value : inMachine(key)),
@@ -178,17 +179,17 @@ function bootFilesIn({ args, folder }: BootParts): readonly Use[] {
 }
 
 /** The boot files that are still as QEMU read them. */
-function bootFiles(parts: NamedFileParts, remarks: RemarkList): readonly Use[] {
-  const { pid } = parts;
+function bootFiles(inputs: NamedFileInputs, warnings: WarningCollector): readonly FileUse[] {
+  const { pid } = inputs;
   const readMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * TICK_MS;
-  return bootFilesIn(parts).filter(({ file, use, user }) => {
+  return bootFilesOfArgs(inputs).filter(({ file, use, user }) => {
     const changedMs =
       identityOf(file) === null
         ? Number.POSITIVE_INFINITY
         : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
-    if (changedMs <= readMs + READ_WITHIN_MS) return true;
+    if (changedMs <= readMs + READ_TIMEOUT_MS) return true;
     if (use === 'boot')
-      remarks.warn(
+      warnings.warn(
         `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,
       );
     return false;

@@ -1,14 +1,14 @@
 /** The destination's check that the files which a VM only reads have the source's content here. */
 import type { GuestDescription } from '../../../../ports/hypervisor.ts';
-import type { RemarkList } from '../../../../protocols/migration/remarks.ts';
+import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { shellQuote } from '../../../../util/input/name.ts';
-import { readDiskTerms } from '../../disk-terms.ts';
-import { compareContent, type Verdict } from './content.ts';
-import { type NamedFile, namedFilesIn } from './named-files.ts';
+import { readDiskParameters } from '../../disk-parameters.ts';
+import { type ContentComparison, compareContent } from './content.ts';
+import { type NamedFile, parseNamedFiles } from './named-files.ts';
 
 /** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
-export const HASH_WITHIN_MS = { migration: 45_000, dryRun: 15_000 } as const;
+export const HASH_TIMEOUT_MS = { migration: 45_000, dryRun: 15_000 } as const;
 
 /**
  * Throws if the VM would run on other data here. Returns the description to prepare the VM from, in
@@ -16,42 +16,48 @@ export const HASH_WITHIN_MS = { migration: 45_000, dryRun: 15_000 } as const;
  */
 export async function requireSameFiles(
   description: GuestDescription,
-  withinMs: number,
+  timeoutMs: number,
 ): Promise<GuestDescription> {
-  const untilMs = performance.now() + withinMs;
-  const unlike = new Set<string>();
-  for (const named of namedFilesIn(description.launch)) {
-    const { file, use, user, content, isDeclared, openAs } = named;
+  const untilMs = performance.now() + timeoutMs;
+  const differingFiles = new Set<string>();
+  for (const namedFile of parseNamedFiles(description.launch)) {
+    const { file, use, user, content, isDeclared, openAs } = namedFile;
     if (use === 'firmware') continue;
     const verdict = await compareContent(file, content, untilMs);
     if (verdict === 'equal' || (verdict === 'unproven' && isDeclared)) continue;
-    if (use === 'copied') unlike.add(user);
+    if (use === 'copied') differingFiles.add(user);
     // QEMU reports a missing file itself, but cannot know how to get back a removed one.
-    else if (verdict !== 'missing' || openAs !== null) throw refusal(named, verdict);
+    else if (verdict !== 'missing' || openAs !== null) throw fileMismatchError(namedFile, verdict);
   }
-  if (unlike.size === 0) return description;
-  const terms = readDiskTerms(description);
-  const copied = terms.copied.map((disk) =>
-    unlike.has(disk.name) ? { ...disk, likeness: '' } : disk,
+  if (differingFiles.size === 0) return description;
+  const diskParameters = readDiskParameters(description);
+  const copied = diskParameters.copied.map((disk) =>
+    differingFiles.has(disk.name) ? { ...disk, likeness: '' } : disk,
   );
-  return { ...description, launch: { ...description.launch, disks: { ...terms, copied } } };
+  return {
+    ...description,
+    launch: { ...description.launch, disks: { ...diskParameters, copied } },
+  };
 }
 
 export async function warnOfOtherFirmware(
   launch: GuestDescription['launch'],
-  remarks: RemarkList,
+  warnings: WarningCollector,
 ): Promise<void> {
-  const untilMs = performance.now() + HASH_WITHIN_MS.dryRun;
-  for (const { file, use, content } of namedFilesIn(launch)) {
+  const untilMs = performance.now() + HASH_TIMEOUT_MS.dryRun;
+  for (const { file, use, content } of parseNamedFiles(launch)) {
     if (use !== 'firmware' || (await compareContent(file, content, untilMs)) !== 'different')
       continue;
-    remarks.warn(
+    warnings.warn(
       `the firmware ${file} differs on the destination; the VM keeps its own until it is shut down`,
     );
   }
 }
 
-function refusal({ file, use, user, isDeclared, openAs }: NamedFile, verdict: Verdict): DwcpError {
+function fileMismatchError(
+  { file, use, user, isDeclared, openAs }: NamedFile,
+  verdict: ContentComparison,
+): DwcpError {
   const role = use === 'backing' ? 'a backing file of disk' : 'the medium of disk';
   const name = use === 'boot' ? `${file} (${user})` : `${file}, ${role} "${user}",`;
   const declare = `If all hosts share it, declare it with --shared-disk ${shellQuote(file)}.`;

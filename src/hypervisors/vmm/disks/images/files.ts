@@ -31,12 +31,12 @@ import {
 export const IMAGE_FILES: ImageFiles = {
   inspect: inspectImage,
   identityOf,
-  placeOf,
+  identityOrRealPathOf,
   isDevice: (file) => isDevice(imageFile(file)),
   writtenMs: (file) => statSync(file).mtimeMs,
   inodeOf,
   isOnNetworkStorage,
-  whyNoPlace,
+  pathObstacle,
   freeSpaceFor,
   sample: (files, done) => complete(() => sample(files), done),
   create: (file) => {
@@ -47,7 +47,7 @@ export const IMAGE_FILES: ImageFiles = {
   remove: (file) => rmSync(file, { force: true }),
 };
 
-function placeOf(file: string): string {
+function identityOrRealPathOf(file: string): string {
   const directory = dirname(file);
   return (
     identityOf(file) ??
@@ -61,14 +61,14 @@ function inodeOf(file: string): string | null {
   return stat?.isFile() ? String(stat.ino) : null;
 }
 
-function whyNoPlace(file: string, isOperatorsPath: boolean): string | null {
+function pathObstacle(file: string, isOperatorsPath: boolean): string | null {
   if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
     return 'there is no such directory';
   }
   if (lstatSync(file, { throwIfNoEntry: false })) return 'it is neither a file nor a block device';
   // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
   // next reboot.
-  return /^\/dev\/(?!shm\/)/.test(placeOf(file)) ? 'there is no such device' : null;
+  return /^\/dev\/(?!shm\/)/.test(identityOrRealPathOf(file)) ? 'there is no such device' : null;
 }
 
 function freeSpaceFor(file: string): FreeSpace {
@@ -80,10 +80,10 @@ function freeSpaceFor(file: string): FreeSpace {
 }
 
 async function sample(files: readonly string[]): Promise<ImageFingerprints> {
-  const likenesses = new Map<string, string>();
+  const fingerprints = new Map<string, string>();
   for (const file of new Set(files)) {
-    const likeness = await fingerprintOfImage(file);
-    if (likeness !== null) likenesses.set(file, likeness);
+    const fingerprint = await fingerprintOfImage(file);
+    if (fingerprint !== null) fingerprints.set(file, fingerprint);
   }
-  return likenesses;
+  return fingerprints;
 }

@@ -32,14 +32,14 @@ export function realDiskHost(host: ImageHost): DiskHost {
         await setImmediate();
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
-    sendCue: (lane, done) => {
+    sendReadySignal: (lane, done) => {
       const cue = new SurveySender(lane, 0);
       complete(() => cue.end(), done);
       return cue;
     },
-    awaitCue: (lane, done) => {
+    awaitReadySignal: (lane, done) => {
       const cue = new SurveyReceiver(lane, 0);
-      complete(async () => void (await cue.whole()), done);
+      complete(async () => void (await cue.awaitComplete()), done);
       return cue;
     },
   };

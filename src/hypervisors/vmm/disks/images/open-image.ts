@@ -3,7 +3,7 @@ import { closeSync, openSync, truncateSync } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
 import type { Target } from '../../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk, Layer } from '../../../../ports/vmm/disk-terms.ts';
+import type { CopiedDisk, Layer } from '../../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
@@ -61,7 +61,7 @@ async function open(
     await prepare?.(server);
     const { place, backingFiles } = await server.serve(file, isWritten, backing);
     const image = new DiskImage(sizeBytes, host.digestKey, ...place);
-    return { image, backingFiles, close: () => closeServed(image, server, isWritten) };
+    return { image, backingFiles, close: () => closeImageAndServer(image, server, isWritten) };
   } catch (error) {
     await server.end();
     throw error;
@@ -78,10 +78,14 @@ function openRaw(file: string, sizeBytes: number, isWritten: boolean, key: Diges
   }
 }
 
-async function closeServed(image: DiskImage, server: Qcow2Server, flushes: boolean): Promise<void> {
+async function closeImageAndServer(
+  image: DiskImage,
+  server: Qcow2Server,
+  flushes: boolean,
+): Promise<void> {
   try {
     await image.close({ flushes });
-    await server.letGo();
+    await server.closeImage();
   } catch (error) {
     await server.end();
     throw error;

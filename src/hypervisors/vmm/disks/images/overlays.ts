@@ -17,25 +17,25 @@ export type Listing = ReadonlyMap<string, string>;
 export async function directoriesOf(declared: readonly string[]): Promise<readonly string[]> {
   const directories = new Set<string>();
   for (const path of declared.filter(isAbsolute)) {
-    const found = await stat(path).catch(nullUnlessFailed);
-    if (found?.isDirectory()) directories.add(resolve(path));
-    else if (found === null || found.isFile()) directories.add(dirname(resolve(path)));
+    const stats = await stat(path).catch(nullUnlessFailed);
+    if (stats?.isDirectory()) directories.add(resolve(path));
+    else if (stats === null || stats.isFile()) directories.add(dirname(resolve(path)));
   }
   return [...directories];
 }
 
-/** As {@link newerOverlayIn}, beside `disk` and beside the VM's other declared disks. */
+/** As {@link findNewerOverlayAmong}, beside `disk` and beside the VM's other declared disks. */
 export async function findNewerOverlay(
   disk: string,
   declared: readonly string[] = [],
 ): Promise<string | null> {
   const target = await realpath(disk).catch(nullUnlessFailed);
   if (target === null) return null;
-  return newerOverlayIn(await directoriesOf([resolve(disk), target, ...declared]), disk);
+  return findNewerOverlayAmong(await directoriesOf([resolve(disk), target, ...declared]), disk);
 }
 
 /** The topmost overlay that holds data and was written after `disk`, or null. */
-export async function newerOverlayIn(
+export async function findNewerOverlayAmong(
   directories: readonly string[],
   disk: string,
 ): Promise<string | null> {
@@ -71,7 +71,7 @@ async function holdsDataSince(file: string, sinceMs: number): Promise<boolean> {
 }
 
 /** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
-function readAgain(file: string): ReturnType<typeof backingFileOf> {
+function rereadBackingFile(file: string): ReturnType<typeof backingFileOf> {
   return backingFileOf(file).catch((error) => nullUnlessFailed(error, file));
 }
 
@@ -79,7 +79,8 @@ export async function listImages(directory: string): Promise<Listing> {
   const images = new Map<string, string>();
   for (const entry of await readdir(directory, { withFileTypes: true })) {
     const file = join(directory, entry.name);
-    const backing = entry.isFile() && (await backingFileOf(file).catch(() => readAgain(file)));
+    const backing =
+      entry.isFile() && (await backingFileOf(file).catch(() => rereadBackingFile(file)));
     if (backing) images.set(file, backing);
   }
   return images;

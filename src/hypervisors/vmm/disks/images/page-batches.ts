@@ -22,16 +22,18 @@ export class PageBatches {
   readonly #pageCount: number;
   readonly #sender: PageSender;
   /** Batches in flight, oldest first. No page is in two batches. */
-  readonly #underWay: NativePageSet[] = [];
+  readonly #inFlightBatches: NativePageSet[] = [];
   /** Resolves once the memory of all finished batches is freed. */
-  #dropped: Promise<void> = Promise.resolve();
+  #batchesFreed: Promise<void> = Promise.resolve();
   #wake: () => void = () => {};
   #error: DwcpError | null = null;
 
   constructor({ link, ...name }: Lane, pageCount: number) {
     this.#pageCount = pageCount;
     this.region = reserve(pageCount);
-    this.#sender = link.sendPages({ ...name, region: this.region }, (event) => this.#sent(event));
+    this.#sender = link.sendPages({ ...name, region: this.region }, (event) =>
+      this.#onSendEvent(event),
+    );
   }
 
   counters(): PageSendCounters {
@@ -43,9 +45,9 @@ export class PageBatches {
    * fill.
    */
   async begin(): Promise<NativePageSet> {
-    await this.#atMost(BATCHES_MAX - 1);
+    await this.#awaitInFlightAtMost(BATCHES_MAX - 1);
     // A new pass may read pages of the last one, which a late drop would turn into zeros.
-    await this.#dropped;
+    await this.#batchesFreed;
     this.check();
     return createPageSet(this.#pageCount);
   }
@@ -53,21 +55,21 @@ export class PageBatches {
   send(pages: NativePageSet): void {
     this.check();
     if (pages.size() === 0) return;
-    this.#underWay.push(pages);
+    this.#inFlightBatches.push(pages);
     this.#sender.send(pages);
   }
 
   /** Frees the memory of a batch that is not in flight. */
   drop(pages: NativePageSet): void {
-    this.#dropped = this.#dropped
+    this.#batchesFreed = this.#batchesFreed
       .then(() => (this.#error === null ? dropPages(this.region, pages) : undefined))
       .catch((error: unknown) => {
         this.#error ??= error as DwcpError;
       });
   }
 
-  landed(): Promise<void> {
-    return this.#atMost(0);
+  awaitWritten(): Promise<void> {
+    return this.#awaitInFlightAtMost(0);
   }
 
   /** Throws once the transfer has failed or was closed. */
@@ -88,15 +90,15 @@ export class PageBatches {
     this.#wake();
   }
 
-  #sent(event: SendEvent): void {
+  #onSendEvent(event: SendEvent): void {
     if (event.type === 'failed') this.#error ??= event.error;
-    const landed = this.#error === null ? this.#underWay.shift() : undefined;
-    if (landed !== undefined) this.drop(landed);
+    const writtenBatch = this.#error === null ? this.#inFlightBatches.shift() : undefined;
+    if (writtenBatch !== undefined) this.drop(writtenBatch);
     this.#wake();
   }
 
-  async #atMost(batches: number): Promise<void> {
-    for (this.check(); this.#underWay.length > batches; this.check()) {
+  async #awaitInFlightAtMost(batches: number): Promise<void> {
+    for (this.check(); this.#inFlightBatches.length > batches; this.check()) {
       await new Promise<void>((wake) => {
         this.#wake = wake;
       });

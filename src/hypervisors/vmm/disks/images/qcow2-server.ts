@@ -5,15 +5,15 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ImagePlace } from '../../../../native.ts';
-import type { Base, CopiedDisk, Layer } from '../../../../ports/vmm/disk-terms.ts';
+import type { ImageLocation } from '../../../../native.ts';
+import type { BackingLayer, CopiedDisk, Layer } from '../../../../ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../../../ports/vmm/host.ts';
-import { nodeIn } from '../../../../protocols/vmm/disks/block-nodes.ts';
+import { findBlockNode } from '../../../../protocols/vmm/disks/block-nodes.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { promised } from '../../../../util/promised.ts';
+import { toPromise } from '../../../../util/promised.ts';
 import { isDevice } from '../../../image-files.ts';
-import { kill, type ProcessIdentity } from '../../../process-fence.ts';
-import { placed } from '../../inventory.ts';
+import { kill, type ProcessIdentity } from '../../../process-control.ts';
+import { resolveImagePath } from '../../inventory.ts';
 import { launchQemu, openQmp } from '../../launch.ts';
 import type { Qmp } from '../../qmp.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../run-directory.ts';
@@ -28,7 +28,7 @@ const ARGUMENTS = [
   ...['-sandbox', 'on,obsolete=deny,elevateprivileges=deny,spawn=deny'],
 ];
 const NODE = 'image';
-const CREATE_WITHIN_MS = 30_000;
+const CREATE_TIMEOUT_MS = 30_000;
 const POLL_MS = 5;
 
 export class Qcow2Server {
@@ -38,33 +38,33 @@ export class Qcow2Server {
    * This helper QEMU's directory. It is laid out like a VM's run directory, so that a restarted
    * agent finds the leftover process and kills it.
    */
-  readonly #folder: string;
+  readonly #runDirectory: string;
 
   static async start({ dataDir, qemu }: ImageHost): Promise<Qcow2Server> {
-    const folder = makeRunDirectory(dataDir);
+    const runDirectory = makeRunDirectory(dataDir);
     let started: ProcessIdentity | null = null;
     try {
-      const { process, qmpPath } = await launchQemu(qemu, ARGUMENTS, folder);
+      const { process, qmpPath } = await launchQemu(qemu, ARGUMENTS, runDirectory);
       started = process;
       const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
-      return new Qcow2Server(qmp, process, folder);
+      return new Qcow2Server(qmp, process, runDirectory);
     } catch (error) {
-      await remove(started, folder);
+      await remove(started, runDirectory);
       throw error;
     }
   }
 
-  private constructor(qmp: Qmp, process: ProcessIdentity, folder: string) {
+  private constructor(qmp: Qmp, process: ProcessIdentity, runDirectory: string) {
     this.#qmp = qmp;
     this.#process = process;
-    this.#folder = folder;
+    this.#runDirectory = runDirectory;
   }
 
   /**
    * Formats `filename` as qcow2, with `base` as its backing file. It must be an existing empty
    * file, or a device.
    */
-  async create(filename: string, disk: CopiedDisk, base: Base | null): Promise<void> {
+  async create(filename: string, disk: CopiedDisk, base: BackingLayer | null): Promise<void> {
     const options = {
       driver: 'qcow2',
       file: fileNode(filename),
@@ -88,9 +88,9 @@ export class Qcow2Server {
     filename: string,
     writable: boolean,
     backing?: readonly Layer[],
-  ): Promise<{ readonly place: ImagePlace; readonly backingFiles: readonly string[] }> {
+  ): Promise<{ readonly place: ImageLocation; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
-    const path = join(this.#folder, 'nbd');
+    const path = join(this.#runDirectory, 'nbd');
     const file = fileNode(filename);
     const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
     const below = backing === undefined ? {} : { backing: backingNode(backing) };
@@ -103,14 +103,14 @@ export class Qcow2Server {
     });
     await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
     await qmp.ask('block-export-add', { type: 'nbd', id: NODE, 'node-name': NODE, writable });
-    const node = nodeIn(await qmp.ask('query-named-block-nodes'), NODE);
+    const node = findBlockNode(await qmp.ask('query-named-block-nodes'), NODE);
     // A former copy's dirty bitmaps are outdated, and would clash with those that the VM brings.
     for (const { name } of writable ? (node?.bitmaps ?? []) : [])
       await qmp.ask('block-dirty-bitmap-remove', { node: NODE, name });
-    const behind = node?.chain.slice(1) ?? [];
+    const backingLayers = node?.chain.slice(1) ?? [];
     return {
       place: [path, NODE],
-      backingFiles: behind.map((image) => placed(image.file, '.')),
+      backingFiles: backingLayers.map((image) => resolveImagePath(image.file, '.')),
     };
   }
 
@@ -118,25 +118,25 @@ export class Qcow2Server {
    * Closes the image cleanly and releases its locks, which is faster than waiting for the process
    * to exit.
    */
-  async letGo(): Promise<void> {
+  async closeImage(): Promise<void> {
     await this.#qmp.ask('nbd-server-stop');
     await this.#qmp.ask('blockdev-del', { 'node-name': NODE });
   }
 
   end(): Promise<void> {
     this.#qmp.close();
-    return remove(this.#process, this.#folder);
+    return remove(this.#process, this.#runDirectory);
   }
 
   async #jobError(): Promise<string | null> {
-    const deadlineMs = performance.now() + CREATE_WITHIN_MS;
+    const deadlineMs = performance.now() + CREATE_TIMEOUT_MS;
     while (performance.now() < deadlineMs) {
       const [job] =
         await this.#qmp.ask<readonly { status: string; error?: string }[]>('query-jobs');
       if (job?.status === 'concluded') return job.error ?? null;
       await delay(POLL_MS);
     }
-    return `QEMU did not finish within ${CREATE_WITHIN_MS} ms`;
+    return `QEMU did not finish within ${CREATE_TIMEOUT_MS} ms`;
   }
 }
 
@@ -151,7 +151,7 @@ function backingNode([layer, ...below]: readonly Layer[]): object | null {
   return mayHaveBacking ? { ...node, backing: backingNode(below) } : node;
 }
 
-async function remove(process: ProcessIdentity | null, folder: string): Promise<void> {
-  if (process !== null) await promised<void>((done) => kill(process, done));
-  removeRunDirectory(folder);
+async function remove(process: ProcessIdentity | null, runDirectory: string): Promise<void> {
+  if (process !== null) await toPromise<void>((done) => kill(process, done));
+  removeRunDirectory(runDirectory);
 }

@@ -9,8 +9,8 @@ import {
 } from '../../../../native.ts';
 import type { PageSendCounters } from '../../../../ports/transport.ts';
 import type { DiskReader, Lane, WantedBlocks } from '../../../../ports/vmm/disk-host.ts';
-import type { OutgoingDisk } from '../../../../ports/vmm/disk-terms.ts';
-import { BLOCK_BYTES, pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
+import type { OutgoingDisk } from '../../../../ports/vmm/disk-parameters.ts';
+import { BLOCK_BYTES, pagesOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
 import { PageBatches } from './page-batches.ts';
@@ -54,17 +54,17 @@ export class NbdReader implements DiskReader {
 
   awaitSurvey(done: Completion<void>): void {
     complete(async () => {
-      const hashes = await this.#surveyReceiver?.whole();
+      const hashes = await this.#surveyReceiver?.awaitComplete();
       if (hashes !== undefined) this.#survey = { secret: this.#secret, ...hashes };
     }, done);
   }
 
-  read(exportName: string, wanted: WantedBlocks, done: Completion<void>): void {
-    complete(() => this.#read(exportName, wanted), done);
+  read(exportName: string, wantedBlocks: WantedBlocks, done: Completion<void>): void {
+    complete(() => this.#read(exportName, wantedBlocks), done);
   }
 
-  awaitLanded(done: Completion<void>): void {
-    complete(() => this.#batches.landed(), done);
+  awaitWritten(done: Completion<void>): void {
+    complete(() => this.#batches.awaitWritten(), done);
   }
 
   counters(): PageSendCounters {
@@ -73,11 +73,11 @@ export class NbdReader implements DiskReader {
     return { ...counters, wireBytes: counters.wireBytes + surveyBytes };
   }
 
-  startNaming(): void {
+  startDeduplication(): void {
     this.#lane.link.shareDisk?.(this.#contents);
   }
 
-  stopNaming(): void {
+  stopDeduplication(): void {
     this.#contents.close();
   }
 
@@ -88,23 +88,26 @@ export class NbdReader implements DiskReader {
     this.#batches.close();
   }
 
-  async #read(exportName: string, wanted: WantedBlocks): Promise<void> {
+  async #read(exportName: string, wantedBlocks: WantedBlocks): Promise<void> {
     this.#batches.check();
     const { region } = this.#batches;
     const { min, max, perUsedByte } = BATCH_BYTES;
     const { usedBytes } = this.#outgoing.disk;
     const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
-    const survey = wanted.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
+    const survey =
+      wantedBlocks.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
     const pages =
-      wanted.kind === 'dirty' ? { bitmap: wanted.bitmap } : { contents: this.#contents, ...survey };
+      wantedBlocks.kind === 'dirty'
+        ? { bitmap: wantedBlocks.bitmap }
+        : { contents: this.#contents, ...survey };
     const reader = openDiskReader({ region, socketPath: this.#socketPath, exportName, ...pages });
     this.#reader = reader;
     try {
-      for (let seenBytes = batchBytes; seenBytes >= batchBytes; ) {
+      for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
         const batch = await this.#batches.begin();
-        seenBytes = await reader.next(batch, batchBytes);
-        this.seenBytes += seenBytes;
-        if (wanted.kind === 'index') this.#batches.drop(batch);
+        scannedBytes = await reader.next(batch, batchBytes);
+        this.seenBytes += scannedBytes;
+        if (wantedBlocks.kind === 'index') this.#batches.drop(batch);
         else this.#send(batch);
       }
     } finally {

@@ -18,7 +18,7 @@ import type {
 import { type Completion, succeeded } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
 import { HOST_RECORDS } from '../../../host-records.ts';
-import { certainIdentityOf, identityOf, isDevice } from '../../../image-files.ts';
+import { identityOf, identityOrThrow, isDevice } from '../../../image-files.ts';
 import {
   ifPresent,
   listRecordFiles,
@@ -80,7 +80,7 @@ export class ImageRecords implements ImageRecordStore {
   static strict(dataDir: string): ImageRecords {
     return new ImageRecords(dataDir, {
       ...THIS_HOST,
-      identityOf: certainIdentityOf,
+      identityOf: identityOrThrow,
       isThorough: true,
     });
   }
@@ -159,12 +159,12 @@ export class ImageRecords implements ImageRecordStore {
     }
   }
 
-  about(files: readonly string[], vm?: string): readonly StoredRecord[] {
+  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[] {
     if (vm === undefined) this.#indexNewRecords();
-    const own = vm === undefined ? null : this.of(vm);
-    if ((own?.length ?? this.#index.images.size) === 0) return [];
+    const vmRecord = vm === undefined ? null : this.of(vm);
+    if ((vmRecord?.length ?? this.#index.images.size) === 0) return [];
     const identities = new Set(files.map(this.#host.identityOf));
-    return (own ?? this.#search(identities)).filter(
+    return (vmRecord ?? this.#search(identities)).filter(
       ({ identity }) => identity !== null && identities.has(identity),
     );
   }
@@ -172,8 +172,8 @@ export class ImageRecords implements ImageRecordStore {
   #search(identities: ReadonlySet<string | null>): readonly StoredRecord[] {
     // One VM's damaged record or failing device must not stop the others.
     const paths = this.#index.find(identities, (file) => {
-      const found = attempt(() => this.#host.identityOf(file));
-      return found.ok ? found.value : null;
+      const identityOutcome = attempt(() => this.#host.identityOf(file));
+      return identityOutcome.ok ? identityOutcome.value : null;
     });
     return newestFirst(paths.map((path) => this.#read(path)));
   }
@@ -238,13 +238,13 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   #removeOlder(records: readonly ImageRecord[]): void {
-    const kept = records.map((record) => this.#pathOf(record));
-    for (const { path } of this.about(records.map(({ file }) => file)))
-      if (!kept.includes(path)) this.#removeFile(path, 'durable');
+    const currentPaths = records.map((record) => this.#pathOf(record));
+    for (const { path } of this.recordsOfFiles(records.map(({ file }) => file)))
+      if (!currentPaths.includes(path)) this.#removeFile(path, 'durable');
   }
 
   remove(file: string): void {
-    for (const { path } of this.about([file])) this.#removeFile(path);
+    for (const { path } of this.recordsOfFiles([file])) this.#removeFile(path);
   }
 
   #removeFile(path: string, durability?: 'durable'): void {

@@ -60,11 +60,11 @@ export class SurveySender {
   }
 
   async end(): Promise<void> {
-    await this.#batches.landed();
+    await this.#batches.awaitWritten();
     const mark = await this.#batches.begin();
     mark.add(mark.pageCount - 1);
     this.#batches.send(mark);
-    await this.#batches.landed();
+    await this.#batches.awaitWritten();
   }
 
   close(): void {
@@ -74,13 +74,13 @@ export class SurveySender {
 
 export class SurveyReceiver {
   readonly #hashes: NativeRegion;
-  readonly #landed: NativePageSet;
+  readonly #writtenPages: NativePageSet;
   readonly #receiver: PageReceiver;
   #error: DwcpError | null = null;
 
   constructor({ link, transferId, epoch, digestKey }: Lane, diskPages: number) {
     this.#hashes = createSparseRegion(surveyPagesOf(diskPages));
-    this.#landed = createPageSet(surveyPagesOf(diskPages));
+    this.#writtenPages = createPageSet(surveyPagesOf(diskPages));
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region: this.#hashes },
       ({ error }) => {
@@ -94,11 +94,11 @@ export class SurveyReceiver {
     return this.#receiver.counters().writtenBytes;
   }
 
-  async whole(): Promise<Omit<DiskSurvey, 'secret'>> {
+  async awaitComplete(): Promise<Omit<DiskSurvey, 'secret'>> {
     while (this.#error === null) {
-      this.#receiver.takeWrittenChunks(this.#landed);
-      if (this.#landed.has(this.#landed.pageCount - 1))
-        return { hashes: this.#hashes, filled: this.#landed };
+      this.#receiver.takeWrittenChunks(this.#writtenPages);
+      if (this.#writtenPages.has(this.#writtenPages.pageCount - 1))
+        return { hashes: this.#hashes, filled: this.#writtenPages };
       await delay(POLL_MS);
     }
     throw this.#error;

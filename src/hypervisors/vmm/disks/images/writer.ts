@@ -4,9 +4,9 @@ import { DISK_SECRET_BYTES, type DiskContents } from '../../../../native.ts';
 import type { Digests } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskWriter, Lane } from '../../../../ports/vmm/disk-host.ts';
-import type { CopiedDisk } from '../../../../ports/vmm/disk-terms.ts';
-import { pagesIn } from '../../../../protocols/migration/digest-runs.ts';
-import { pagesOf } from '../../../../protocols/vmm/disks/terms.ts';
+import type { CopiedDisk } from '../../../../ports/vmm/disk-parameters.ts';
+import { totalPageCount } from '../../../../protocols/migration/digest-runs.ts';
+import { pagesOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import type { Completion, DwcpError } from '../../../../util/errors.ts';
 import { complete } from '../../../../util/promised.ts';
 import type { OpenImage } from './open-image.ts';
@@ -16,7 +16,7 @@ export class ImageWriter implements DiskWriter {
   readonly backingFiles: readonly string[];
   readonly secret: string;
   readonly #secret = randomBytes(DISK_SECRET_BYTES);
-  readonly #opened: OpenImage;
+  readonly #openImage: OpenImage;
   readonly #pageCount: number;
   #lane: Lane | null = null;
   #receiver: PageReceiver | null = null;
@@ -28,13 +28,13 @@ export class ImageWriter implements DiskWriter {
   constructor(opened: OpenImage, disk: CopiedDisk) {
     this.backingFiles = opened.backingFiles;
     this.secret = this.#secret.toString('hex');
-    this.#opened = opened;
+    this.#openImage = opened;
     this.#pageCount = pagesOf(disk);
   }
 
   receive(lane: Lane, onFailure: (error: DwcpError) => void): void {
     const { link, transferId, epoch, digestKey } = lane;
-    const { image } = this.#opened;
+    const { image } = this.#openImage;
     const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
     this.#lane = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
@@ -45,7 +45,7 @@ export class ImageWriter implements DiskWriter {
   survey(hasHashes: boolean, done: Completion<void>): void {
     complete(async () => {
       this.#survey = new SurveySender(this.#lane as Lane, this.#pageCount);
-      await this.#survey.scan(this.#opened.image, hasHashes ? this.#secret : null);
+      await this.#survey.scan(this.#openImage.image, hasHashes ? this.#secret : null);
       await this.#survey.end();
     }, done);
   }
@@ -55,7 +55,7 @@ export class ImageWriter implements DiskWriter {
       const writtenPages = this.#receiver?.counters().writtenPages ?? 0;
       if (writtenPages === this.#flushedPages) return;
       this.#flushedPages = writtenPages;
-      await this.#opened.image.flush();
+      await this.#openImage.image.flush();
     }, done);
   }
 
@@ -65,9 +65,9 @@ export class ImageWriter implements DiskWriter {
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     complete(async () => {
-      const { image } = this.#opened;
+      const { image } = this.#openImage;
       const digests = await image.digests(firstPage, pageCount);
-      if (firstPage + pagesIn(digests) === this.#pageCount) await image.forgetDigests();
+      if (firstPage + totalPageCount(digests) === this.#pageCount) await image.forgetDigests();
       return digests;
     }, done);
   }
@@ -76,6 +76,6 @@ export class ImageWriter implements DiskWriter {
     this.#survey?.close();
     this.#contents?.close();
     this.#receiver?.close();
-    await this.#opened.close();
+    await this.#openImage.close();
   }
 }

@@ -1,0 +1,49 @@
+/** Watches a guest from outside the hypervisor, so that dwcp and QEMU are judged by the same clock and checks. */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { TickWatch } from '../../src/lab/tick-watch.ts';
+import { until } from '../until.ts';
+
+export interface GuestObservation {
+  /** The longest time in which the guest gave no sign of life. */
+  readonly downtimeMs: number;
+  /** The first sign that the guest's memory is damaged, or null. */
+  readonly fault: string | null;
+}
+
+export interface GuestObserver<Seen extends GuestObservation = GuestObservation> {
+  /** Resolves when the guest runs steadily. What happens from then on counts. */
+  before(): Promise<void>;
+  /** Called after the migration. Resolves when the guest has shown that it still works. */
+  after(): Promise<Seen>;
+  close(): void;
+}
+
+const SETTLE_MS = 500;
+/** The guest goes on checking its memory for half a second at the destination. */
+const TICKS_AFTER = 25;
+
+/** Spares a watch its search of the folder, which would take processor time from the migration. */
+export function serialFilesIn(serialDirectory: string): () => readonly string[] {
+  const paths = [join(serialDirectory, 'qemu-guests', 'vm', 'serial')];
+  return () => paths;
+}
+
+/** For the guest that counts on its serial port every 20 ms, and checks its own memory. */
+export function tickObserver(serialDirectory: string): GuestObserver {
+  const watch = new TickWatch([], serialFilesIn(serialDirectory));
+  return {
+    before: async () => {
+      await watch.ready();
+      watch.stopSearching();
+      await delay(SETTLE_MS);
+      watch.reset();
+    },
+    after: async () => {
+      const enough = watch.report().operations + TICKS_AFTER;
+      await until(() => watch.report().operations >= enough, 'the guest counts on');
+      return { downtimeMs: watch.report().longestGapMs, fault: watch.fault };
+    },
+    close: () => watch.close(),
+  };
+}

@@ -1,0 +1,117 @@
+/**
+ * The production implementations of a node's I/O interfaces: files, TLS, native streams and VMs.
+ */
+
+import type { StartNodeOptions } from '../../api.ts';
+import { sharedGroup } from '../../hypervisors/control-group.ts';
+import { capacityBytes } from '../../hypervisors/free-memory.ts';
+import { hostMachine, qemuProbe } from '../../hypervisors/host-machine.ts';
+import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
+import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
+import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
+import { memoryHypervisor } from '../../hypervisors/memory-guest.ts';
+import { withMountChecks } from '../../hypervisors/mounts.ts';
+import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu-guest.ts';
+import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
+import type { RaftLog } from '../../protocols/raft/log-storage.ts';
+import { openEraDisk } from '../../storage/era-disk.ts';
+import { FileStorage } from '../../storage/file-storage.ts';
+import { NodeDisk } from '../../storage/node-disk.ts';
+import { openRaftLog } from '../../storage/raft-log/open.ts';
+import { systemClock } from '../../system/clock.ts';
+import { solveWithHighs } from '../../system/highs.ts';
+import { hostFigures } from '../../system/host-figures.ts';
+import { systemRandom } from '../../system/random.ts';
+import { sha256Hex } from '../../system/sha256.ts';
+import { openContentCache } from '../../transports/content-cache.ts';
+import { createNativeBulkTransport } from '../../transports/native-bulk.ts';
+import { rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
+import { createTlsControlTransport } from '../../transports/tls-control.ts';
+import { succeeded } from '../../util/errors.ts';
+import { complete, toPromise } from '../../util/promised.ts';
+import { createPbftDependencies } from '../pbft/open.ts';
+import { realVmPorts } from '../vms/real-ports.ts';
+import type { NodeDependencies, NodePbft, NodeRaftLog } from './start.ts';
+
+/** The time limit of the placement solver. Short, because an operator is waiting for the plan. */
+const SOLVE_SECONDS = 5;
+
+export function realDependencies(options: StartNodeOptions): NodeDependencies {
+  const { dataDir, qemu, contentCache, memoryOvercommit } = options;
+  const machine = hostMachine();
+  const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
+  // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
+  // too busy to start QEMU in time.
+  if (qemu !== undefined) probe.ask(() => {});
+  const domainHost = realDomainHost(options);
+  const libvirt = new LibvirtHypervisor(domainHost);
+  const runsDomains = (): boolean =>
+    hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
+  return {
+    clock: systemClock(),
+    random: systemRandom(),
+    bulk: createNativeBulkTransport({
+      contentCache: contentCache === undefined ? null : openContentCache(contentCache),
+      threads: options.threads,
+      diskReferences: options.diskReferences,
+    }),
+    hypervisors: new Map<GuestKind, Hypervisor>([
+      ['memory', memoryHypervisor({ dataDir, memoryOvercommit })],
+      ['qemu', withMountChecks(qemuHypervisor(options), dataDir)],
+      ['libvirt', withMountChecks(libvirt, dataDir)],
+    ]),
+    makeVmPorts: (accepted) => ({
+      ...realVmPorts(accepted),
+      domains: realLocalLibvirt(accepted, {
+        ...domainHost,
+        declareShared: (id, sharedDisks) => libvirt.declareShared(id, sharedDisks),
+        reviewOrphans: () => libvirt.reviewOrphans(),
+        attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
+      }),
+    }),
+    solver: (model, done) => complete(() => solveWithHighs(model, SOLVE_SECONDS), done),
+    openStorage: FileStorage.open,
+    makeControl: (identity, service) => createTlsControlTransport({ identity, service }),
+    makeRaftLog: createNodeRaftLog,
+    makePbft: createNodePbft,
+    digest: sha256Hex,
+    capacity: () => ({
+      freeMemoryBytes: capacityBytes({ memoryOvercommit }),
+      machine: { ...machine, hypervisor: runsDomains() ? ['libvirt'] : [] },
+      probe,
+    }),
+    rdmaAbsent: rdmaUnavailableReason,
+    sharedGroup,
+    figures: hostFigures(() => capacityBytes({ memoryOvercommit })),
+  };
+}
+
+function createNodePbft(dataDir: string): NodePbft {
+  const disk = new NodeDisk(dataDir);
+  return {
+    open: (storage, identity) => createPbftDependencies({ disk, storage, identity }),
+    close: () => toPromise<void>((done) => disk.close(done)),
+  };
+}
+
+function createNodeRaftLog(dataDir: string): NodeRaftLog {
+  const disk = new NodeDisk(dataDir);
+  let log: RaftLog | null = null;
+  return {
+    open: (era, identity, initialState, done) => {
+      openEraDisk(disk, era, 'raft', (eraDisk) => {
+        if (!eraDisk.ok) return done(eraDisk);
+        openRaftLog(eraDisk.value, identity, initialState, sha256Hex, (opened) => {
+          if (opened.ok) ({ log } = opened.value);
+          done(opened);
+        });
+      });
+    },
+    close: async () => {
+      await toPromise<void>((done) =>
+        log === null ? done(succeeded(undefined)) : log.close(done),
+      );
+      await toPromise<void>((done) => disk.close(done));
+    },
+  };
+}

@@ -1,0 +1,89 @@
+/** The time for which one VM runs on this host, and the `run` handlers that follow it. */
+import type { GuestStatus, MigrationPhase } from '../../../api.ts';
+import { DwcpError, isAbortError } from '../../../util/errors.ts';
+import type { ProtocolDependencies } from '../../protocols.ts';
+import type { Scheduler } from '../actors/scheduler.ts';
+import { handlerFailed } from '../guarded.ts';
+import type { Registration } from './registration.ts';
+import type { Signals } from './signals.ts';
+
+export type HostFacts = Pick<ProtocolDependencies, 'self' | 'view' | 'ownership'>;
+
+/** In these phases of an outgoing migration, the VM may already belong to the destination. */
+const SWITCHING_OVER: ReadonlySet<MigrationPhase> = new Set([
+  'committing',
+  'postcopy',
+  'verifying',
+  'outcomeUnknown',
+]);
+
+/** The VM's process, unless there is none or the log has given the VM to another host. */
+export function presentGuest(vm: string, { self, view, ownership }: HostFacts): GuestStatus | null {
+  const [guest, entry] = [view.guests.get(vm), ownership.get(vm)];
+  if (guest === undefined) return null;
+  // An entry with a lower epoch is only being replayed.
+  return entry !== null && entry.owner !== self && entry.epoch > guest.epoch ? null : guest;
+}
+
+/** Whether the process is frozen for a switchover. That ends no stay, but none begins then. */
+export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boolean {
+  if (state !== 'running' && state !== 'paused') return true;
+  return view
+    .openMigrations()
+    .some(
+      ({ guest, side, phase }) => guest === name && side === 'source' && SWITCHING_OVER.has(phase),
+    );
+}
+
+export interface StayDependencies {
+  readonly scheduler: Scheduler;
+  readonly signals: Signals;
+  readonly onException: (error: DwcpError) => void;
+}
+
+export class VmResidency {
+  readonly #vm: string;
+  readonly #epoch: number;
+  readonly #dependencies: StayDependencies;
+  readonly #runs = new Map<Registration, AbortController>();
+
+  constructor(vm: string, epoch: number, dependencies: StayDependencies) {
+    this.#vm = vm;
+    this.#epoch = epoch;
+    this.#dependencies = dependencies;
+  }
+
+  start(registration: Registration): void {
+    if (registration.run === undefined || this.#runs.has(registration)) return;
+    const controller = this.#dependencies.signals.create(this.#vm);
+    this.#runs.set(registration, controller);
+    this.#dependencies.scheduler.defer(() => void this.#run(registration, controller.signal));
+  }
+
+  /** Aborts one registration's handler, inside this call. */
+  stop(registration: Registration, reason: DwcpError): void {
+    this.#runs.get(registration)?.abort(reason);
+    this.#runs.delete(registration);
+  }
+
+  end(reason: DwcpError): void {
+    for (const controller of this.#runs.values())
+      this.#dependencies.signals.abortLater(controller, reason);
+  }
+
+  async #run({ run }: Registration, signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return;
+    try {
+      await run?.({ vm: this.#vm, epoch: this.#epoch, signal });
+    } catch (thrown) {
+      if (isCausedByAbort(thrown, signal)) return;
+      this.#dependencies.onException(handlerFailed(`run of eachVm for "${this.#vm}"`, thrown));
+    }
+  }
+}
+
+function isCausedByAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
+  if (!aborted || !(thrown instanceof Error)) return false;
+  if (thrown === reason || thrown.cause === reason || isAbortError(thrown)) return true;
+  return thrown instanceof DwcpError && thrown.code === 'ERR_DWCP_CLOSED';
+}

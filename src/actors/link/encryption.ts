@@ -1,0 +1,40 @@
+/**
+ * Encryption and authentication of the frames that carry VM memory and disks. The configuration
+ * decides whether this host asks for encryption, and the handshake derives each session's keys.
+ * Neither depends on whether the link is tuned for a datacenter or the internet.
+ */
+import { type Cipher, DEFAULT_CIPHER } from '../../ports/encryption.ts';
+import type { BulkKeys } from '../../ports/transport.ts';
+import type { EncryptionPolicy } from '../../protocols/link/encryption.ts';
+import type { LinkAgreement } from '../../protocols/link/handshake.ts';
+import { linkSecrets } from '../../protocols/link/link-keys.ts';
+import { hmacSha256 } from '../../system/hmac.ts';
+
+interface Trust {
+  readonly encryption?: 'on' | 'off';
+  readonly cipher?: Cipher;
+}
+
+export function encryptionPolicy(
+  { encryption = 'on', cipher = DEFAULT_CIPHER }: Trust,
+  { trustedNetwork = encryption === 'off' }: { readonly trustedNetwork?: boolean | undefined },
+): EncryptionPolicy {
+  return trustedNetwork ? 'off' : cipher;
+}
+
+interface SessionEndpoints {
+  readonly nodeId: string;
+  readonly peer: string;
+  /** A secret exported from the TLS session of the control connection between the two hosts. */
+  readonly secret: Uint8Array;
+}
+
+/** Null if neither side wants encryption. The caller wipes the keys after installing them. */
+export function sessionKeys(
+  ends: SessionEndpoints,
+  { encryption }: LinkAgreement,
+): BulkKeys | null {
+  if (encryption === null) return null;
+  const { keyBits } = encryption;
+  return { keyBits, ...linkSecrets({ ...ends, hmac: hmacSha256, encryption }) };
+}

@@ -1,0 +1,69 @@
+/**
+ * Holds the bulk link (the data streams and their transfers) to one peer. It is kept when the
+ * control connection is re-established, unless the peer restarted, so that transfers continue.
+ */
+
+import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';
+import { equalBytes, type LinkAgreement } from '../../protocols/link/handshake.ts';
+import { wipe } from '../../protocols/link/link-keys.ts';
+import { sessionKeys } from './encryption.ts';
+import type { LinkModes } from './modes.ts';
+import { agreedRdma } from './rdma.ts';
+import type { LinksOptions } from './spawn.ts';
+
+/** The handshake feature for zero-copy chunks over TCP. */
+export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
+
+export class ReusableBulkLink {
+  readonly #links: LinksOptions;
+  readonly #peer: string;
+  readonly #modes: LinkModes;
+  #current: { readonly bulk: BulkLink; readonly peerIncarnation: Uint8Array } | null = null;
+  #maxBandwidth = 0;
+
+  constructor(links: LinksOptions, peer: string, modes: LinkModes) {
+    this.#links = links;
+    this.#peer = peer;
+    this.#modes = modes;
+  }
+
+  /** Returns the bulk link for a new session, with that session's keys. */
+  forSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
+    const { nodeId, rdma = null } = this.#links;
+    const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
+    const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
+    if (keys !== null) wipe(keys);
+    const { policy, why, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
+    bulk.setRdma(policy, why, isZeroCopy);
+    return bulk;
+  }
+
+  setMaxBandwidth(bytesPerSec: number): void {
+    this.#maxBandwidth = bytesPerSec;
+    this.#current?.bulk.setMaxBandwidth(bytesPerSec);
+  }
+
+  close(): void {
+    this.#current?.bulk.close();
+    this.#current = null;
+  }
+
+  #reuse(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink | null {
+    const current = this.#current;
+    if (current === null || !equalBytes(current.peerIncarnation, peerIncarnation)) return null;
+    return current.bulk.setKeys(keys) ? current.bulk : null;
+  }
+
+  #open(keys: BulkKeys | null, { peerIncarnation, features }: LinkAgreement): BulkLink {
+    this.#current?.bulk.close();
+    const { windowBytes, bulk: transport } = this.#links;
+    const { startBytes: chunkBytes } = this.#modes.settings.chunk;
+    const isTcpZeroCopy = features.includes(TCP_ZERO_COPY_FEATURE);
+    const peer = this.#peer;
+    const bulk = transport.openLink({ peer, windowBytes, chunkBytes, keys, isTcpZeroCopy });
+    bulk.setMaxBandwidth(this.#maxBandwidth);
+    this.#modes.prepare(bulk);
+    this.#current = { bulk, peerIncarnation };
+    return bulk;
+  }
+}

@@ -1,0 +1,159 @@
+/**
+ * Builds a migration's terms (the parameters that both hosts agree on) from the operator's options,
+ * the VM's description and the host's defaults.
+ */
+import type { MigrateOptions } from '../../api.ts';
+import { ABILITIES, type GuestKind } from '../../ports/guest-kinds.ts';
+import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
+import {
+  JSON_BYTES_MAX,
+  type MigrationParameters,
+  RESUME_GRACE_MS_MAX,
+} from '../../protocols/migration/types.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { HostVolumes } from '../volumes/volumes.ts';
+
+export interface MigrationHostSettings {
+  readonly volumes?: HostVolumes | undefined;
+  /** How long an outgoing migration waits for a broken link while its VM runs. */
+  readonly resumeGraceMs: number;
+  /** The default for migrations that do not set `allowPostcopy`. */
+  readonly allowPostcopy?: boolean;
+}
+
+export const DEFAULT_MAX_DOWNTIME_MS = 300;
+
+/** Gets the VM's current description for a migration with these options. */
+export function describeForMigration(
+  guest: Guest,
+  options: MigrateOptions,
+  host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
+  done: Completion<GuestDescription>,
+  mayUseDirectPath = (): boolean => true,
+): void {
+  if (guest.describe === undefined) return done(succeeded(guest.description));
+  const mayPostcopy =
+    options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
+  const requestOptions = { ...options, mayPostcopy, mayGoDirect: mayUseDirectPath };
+  if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, done);
+  else guest.describe(requestOptions, done);
+}
+
+export function buildMigrationParameters(
+  name: Pick<MigrationParameters, 'migrationId' | 'transferId' | 'epoch'>,
+  description: GuestDescription,
+  options: MigrateOptions,
+  host: Pick<MigrationHostSettings, 'allowPostcopy' | 'resumeGraceMs'>,
+): Outcome<MigrationParameters> {
+  const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
+  const unfit = postcopyRefusal(kind, options, disks.length > 0);
+  // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
+  // skipped.
+  if (unfit !== null && options.allowPostcopy === true) return failed(unfit);
+  const launchJson = JSON.stringify(launch);
+  if (launchJson.length > JSON_BYTES_MAX) return failed(tooLargeError(description, launchJson));
+  return succeeded({
+    ...name,
+    guestName: description.name,
+    guestKind: kind,
+    memoryBytes,
+    pageBytes,
+    machine,
+    launchJson,
+    maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
+    resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
+    verify: options.verify ?? 'after',
+    allowPostcopy: unfit === null && (options.allowPostcopy ?? host.allowPostcopy ?? false),
+    ...(disks.length === 0 ? {} : { disks }),
+    ...(options.hold ? { isHeld: true } : {}),
+    ...(options.hold && options.cutoverAt ? { cutoverAt: options.cutoverAt } : {}),
+  });
+}
+
+/**
+ * The size of the VM's memory plus the used part of its disks, which is the most that the first
+ * pre-copy round can send.
+ */
+export function bytesOf({ memoryBytes, disks = [] }: MigrationParameters): number {
+  return disks.reduce((sum, { usedBytes }) => sum + usedBytes, memoryBytes);
+}
+
+/**
+ * Rebuilds the VM's description on the destination, from the migration parameters that the source
+ * sent.
+ */
+export function descriptionOf(
+  parameters: MigrationParameters,
+  { volumes }: Pick<MigrationHostSettings, 'volumes'>,
+): GuestDescription {
+  return {
+    kind: parameters.guestKind,
+    name: parameters.guestName,
+    memoryBytes: parameters.memoryBytes,
+    pageBytes: parameters.pageBytes,
+    machine: parameters.machine,
+    // `launchJson` was validated when the source's request was decoded.
+    launch: JSON.parse(parameters.launchJson) as GuestDescription['launch'],
+    ...(parameters.disks && {
+      disks: parameters.disks,
+      logged: volumes?.registry.loggedVolumesFor(parameters.guestName),
+    }),
+  };
+}
+
+function tooLargeError({ name, kind }: GuestDescription, launchJson: string): DwcpError {
+  const [size, limit] = [Math.ceil(launchJson.length / 1024), JSON_BYTES_MAX / 1024];
+  const what = `the configuration of "${name}" takes ${size} KiB, and a migration carries at most ${limit} KiB`;
+  const hint =
+    kind === 'libvirt'
+      ? 'Its XML counts twice, as it runs and as it is defined. Shorten its description or metadata, or delete snapshots.'
+      : 'Its command line, devices and backing chains count. Restart it with fewer, or with long values in files (file=, path=).';
+  return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
+}
+
+function postcopyRefusal(
+  kind: GuestKind,
+  options: MigrateOptions,
+  hasDisks: boolean,
+): DwcpError | null {
+  if (hasDisks) {
+    const what = 'post-copy cannot be used for a VM whose disks are copied';
+    return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+      hint: 'Omit --allow-postcopy, or put the disks on shared storage.',
+    });
+  }
+  if (!ABILITIES[kind].postcopy) {
+    return new DwcpError(
+      'ERR_DWCP_UNSUPPORTED',
+      `a VM of kind ${kind} cannot be migrated by post-copy`,
+      {
+        hint: 'Omit --allow-postcopy; only QEMU VMs support it.',
+      },
+    );
+  }
+  if (options.verify !== 'strict') return null;
+  const what =
+    'post-copy resumes the VM before its memory has arrived, so strict verification is impossible';
+  return new DwcpError('ERR_DWCP_USAGE', what, {
+    hint: 'Choose either --allow-postcopy or --verify strict.',
+  });
+}
+
+/**
+ * Placeholder migration parameters for a session that is restored after an agent restart. Such a
+ * session only finds out who owns the VM, and sends no memory.
+ */
+export const UNKNOWN_PARAMETERS: Omit<
+  MigrationParameters,
+  'migrationId' | 'guestName' | 'guestKind' | 'epoch'
+> = {
+  transferId: 0,
+  memoryBytes: 4096,
+  pageBytes: 4096,
+  machine: {},
+  launchJson: '{}',
+  maxDowntimeMs: DEFAULT_MAX_DOWNTIME_MS,
+  resumeGraceMs: 0,
+  verify: 'off',
+  allowPostcopy: false,
+};

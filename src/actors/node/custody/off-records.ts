@@ -1,0 +1,108 @@
+/**
+ * An "off note" is a durable record that a VM which this host owns is not running here: it was
+ * taken over from another host but not yet started, or has exited but is not yet unregistered. An
+ * owned VM may start only if it has such a note, so a lost note causes a refusal, never a second
+ * copy.
+ */
+import type { Ownership } from '../../../ports/group/ownership.ts';
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
+import type { Storage, StoredRecord } from '../../../ports/storage.ts';
+import type { OffRecord } from '../../../protocols/ownership/custody.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { readJson } from '../../../util/input/json.ts';
+
+const PREFIX = 'off/';
+
+export interface OffRecordsDependencies {
+  readonly host: string;
+  readonly storage: Storage;
+  readonly ownership: Ownership;
+}
+
+export class OffRecords {
+  readonly #dependencies: OffRecordsDependencies;
+  readonly #records: Map<string, OffRecord>;
+  /**
+   * For each VM that this host owns, the last seen ownership epoch, which rises with each new
+   * owner.
+   */
+  readonly #owned = new Map<string, number>();
+
+  constructor(dependencies: OffRecordsDependencies, recovered: ReadonlyMap<string, OffRecord>) {
+    this.#dependencies = dependencies;
+    this.#records = new Map(recovered);
+    const { host, ownership } = dependencies;
+    for (const { vm, owner, epoch } of ownership.list()) {
+      if (owner === host) this.#owned.set(vm, epoch);
+    }
+    ownership.onChange((vm, now) => this.#changed(vm, now));
+  }
+
+  get(vm: string): OffRecord | null {
+    return this.#records.get(vm) ?? null;
+  }
+
+  listEnded(): readonly { readonly vm: string; readonly epoch: number }[] {
+    return [...this.#records].flatMap(([vm, { epoch, isEnded }]) => (isEnded ? { vm, epoch } : []));
+  }
+
+  /** Records that the VM's process of `epoch` has exited, or is no longer managed. */
+  ended(vm: string, epoch: number): void {
+    this.#put(vm, { epoch, isEnded: true });
+  }
+
+  /** Removes the note, because a process of the VM is or may be alive on this host. */
+  drop(vm: string, done?: Completion<void>): void {
+    if (this.#records.delete(vm) || done)
+      this.#dependencies.storage.remove(PREFIX + vm, done ?? (() => {}));
+  }
+
+  /** Removes the note once the VM of `epoch` is unregistered from the log. */
+  unregistered(vm: string, epoch: number): void {
+    if (this.get(vm)?.epoch === epoch) this.drop(vm);
+  }
+
+  #changed(vm: string, now: VmOwnership | null): void {
+    const { host, ownership } = this.#dependencies;
+    const before = this.#owned.get(vm);
+    const entry = now?.owner === host ? now : null;
+    if (entry === null) this.#owned.delete(vm);
+    else this.#owned.set(vm, entry.epoch);
+    // Ignore log entries that are replayed at startup. They do not prove that the VM is off,
+    // because an earlier agent process may have started the VM after they were written.
+    if (before === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
+    if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
+    this.#put(vm, { epoch: entry.epoch, isEnded: false });
+  }
+
+  #put(vm: string, offRecord: OffRecord): void {
+    this.#records.set(vm, offRecord);
+    storeOffRecord(this.#dependencies.storage, vm, offRecord, () => {});
+  }
+}
+
+export function storeOffRecord(
+  storage: Storage,
+  vm: string,
+  offRecord: OffRecord,
+  done: Completion<void>,
+): void {
+  storage.put(PREFIX + vm, new TextEncoder().encode(JSON.stringify(offRecord)), done);
+}
+
+/** Returns the notes by VM name. Malformed records are ignored. */
+export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, OffRecord> {
+  const offRecords = new Map<string, OffRecord>();
+  for (const { key, value } of records) {
+    const fields = readJson(new TextDecoder().decode(value)) as
+      | Partial<OffRecord>
+      | null
+      | undefined;
+    if (typeof fields?.epoch !== 'number') continue;
+    offRecords.set(key.slice(PREFIX.length), {
+      epoch: fields.epoch,
+      isEnded: fields.isEnded === true,
+    });
+  }
+  return offRecords;
+}

@@ -1,0 +1,85 @@
+/**
+ * The node's part in held migrations: it passes cutovers to their sessions, and ends a hold that
+ * stands in the way of a stop or a failover.
+ */
+import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
+import { sourceGoneError } from '../../migration/session-errors.ts';
+import type { GuestTable } from '../guests.ts';
+import type { NodeContext, ReportedCommand } from '../messages.ts';
+import type { MigrationQueue } from './queue.ts';
+import type { Session, SessionTable } from './sessions.ts';
+
+const POLL_INTERVAL_US = 20_000;
+/** How long a stop waits for a cancelled migration to end. A hung QEMU may delay that for ever. */
+const CANCEL_TIMEOUT_US = 2_000_000;
+
+export class HeldMigrations {
+  readonly #self: string;
+  readonly #guests: GuestTable;
+  readonly #sessions: SessionTable;
+  readonly #queue: MigrationQueue;
+  #timers = 0;
+
+  constructor(self: string, guests: GuestTable, sessions: SessionTable, queue: MigrationQueue) {
+    this.#self = self;
+    this.#guests = guests;
+    this.#sessions = sessions;
+    this.#queue = queue;
+  }
+
+  cutover(migrationId: string, done: Completion<void>, context: NodeContext): void {
+    const session = this.#sessions.findByMigrationId(migrationId);
+    const queued = session === undefined ? this.#queue.cutover(migrationId, context) : null;
+    if (queued !== null) return context.effect(() => done(queued));
+    if (session?.side === 'source' && session.ref.tell({ type: 'cutover', done }) === 'accepted') {
+      return;
+    }
+    const what = `cannot cut over: "${this.#self}" is not sending a migration with the id ${migrationId}`;
+    const hint =
+      session?.side === 'destination'
+        ? `Run the command on its source host, ${session.peer}.`
+        : 'See what runs with: dwcp migrations';
+    context.effect(() => done(failed(new DwcpError('ERR_DWCP_MIGRATION_UNKNOWN', what, { hint }))));
+  }
+
+  /**
+   * Cancels the held migration of a VM that is to be stopped, and has the command repeated shortly.
+   * Returns false once the stop need not wait any longer.
+   */
+  postponesStop(stop: ReportedCommand, context: NodeContext): boolean {
+    const { guestName } = stop.command;
+    const session = this.#sessions.sourceOf(guestName);
+    const stage = session?.holdStage?.() ?? null;
+    const { untilUs = context.nowUs() + CANCEL_TIMEOUT_US } = stop;
+    if (session === undefined || stage === null) return false;
+    if (stage === 'aborting' && context.nowUs() >= untilUs) return false;
+    if (stage === 'copying') cancel(session, cancelledByStop(guestName));
+    this.#timers += 1;
+    context.setTimer(`stop ${this.#timers}`, context.nowUs() + POLL_INTERVAL_US, {
+      ...stop,
+      untilUs,
+    });
+    return true;
+  }
+
+  /** Without this, a hold whose link is down would keep the VM's name for up to an hour. */
+  guestExited(guestName: string): void {
+    const session = this.#sessions.sourceOf(guestName);
+    const isGone = this.#guests.get(guestName)?.isGone === true;
+    if (isGone && session?.holdStage?.() === 'copying') cancel(session, sourceGoneError(guestName));
+  }
+
+  /** Frees the names and the memory that the held copies of a dead host's VMs take here. */
+  dropCopiesFrom(host: string, done: Completion<void>, context: NodeContext): void {
+    for (const session of this.#sessions.heldFrom(host)) cancel(session);
+    context.effect(() => done(succeeded(undefined)));
+  }
+}
+
+function cancel({ ref }: Session, reason?: DwcpError): void {
+  ref.tell({ type: 'cancel', reason, done: () => {} });
+}
+
+function cancelledByStop(vm: string): DwcpError {
+  return new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${vm}" was cancelled by a stop`);
+}

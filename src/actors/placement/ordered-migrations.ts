@@ -1,0 +1,141 @@
+/**
+ * Performs the effects of `protocols/placement/plans/orders.ts`: begins, limits and cancels the
+ * migrations that plans request from this host.
+ */
+import type { MigrationReceipt } from '../../api.ts';
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Random } from '../../ports/random.ts';
+import {
+  type Order,
+  type OrderEffect,
+  type OrderInput,
+  Orders,
+} from '../../protocols/placement/plans/orders.ts';
+import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
+import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
+import type { ActorContext, ActorRef } from '../host/system.ts';
+import { newMigrationId } from '../ids.ts';
+import { mismatchErrorOf } from '../migration/comparison.ts';
+import { lowestLimit } from '../node/bandwidth.ts';
+import type { NodeMessage } from '../node/messages.ts';
+import type { NodeView } from '../view/view.ts';
+import { faultOf } from '../view/view.ts';
+import type { MigrationHistory } from './migration-history.ts';
+
+export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
+
+export interface OrderedMigrationsDependencies {
+  readonly self: string;
+  readonly node: ActorRef<NodeMessage>;
+  readonly ownership: Ownership;
+  readonly view: NodeView;
+  readonly random: Random;
+  readonly history: MigrationHistory;
+  /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
+  readonly migrationBandwidth: number;
+}
+
+export class OrderedMigrations {
+  readonly #dependencies: OrderedMigrationsDependencies;
+  readonly #orders: Orders;
+
+  constructor(dependencies: OrderedMigrationsDependencies) {
+    const { self, ownership, view } = dependencies;
+    this.#dependencies = dependencies;
+    this.#orders = new Orders({
+      self,
+      trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
+      entry: (vm) => ownership.get(vm),
+      guest: (vm) => view.guests.get(vm),
+      held: (vm) => {
+        const {
+          migrationId = '',
+          to = '',
+          hold = null,
+        } = [...view.migrations.values()].find(
+          ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
+        ) ?? {};
+        const isInherited = view.inherited.has(migrationId);
+        return hold === null ? undefined : { ...hold, migrationId, to, isInherited };
+      },
+      difference: (vm) => {
+        const receipt = this.#receiptOf(vm);
+        return receipt ? faultOf(mismatchErrorOf(receipt)) : null;
+      },
+    });
+  }
+
+  /**
+   * Handles a plan's order to migrate a VM, or the end of that migration. Returns the status to
+   * report to the host that runs the plan.
+   */
+  step<M>(input: OrderInput, context: ActorContext<M | MigrationEnded>): PlannedMigrationReport {
+    const { effects, report } = this.#orders.step(input);
+    for (const effect of effects) this.#perform(effect, input, context);
+    if (report.type !== 'moved') return report;
+    const { warnings = [] } = this.#receiptOf(input.migration.vm) ?? {};
+    return warnings.length === 0 ? report : { ...report, warnings };
+  }
+
+  /** The result of the VM's last migration from this host. */
+  #receiptOf(vm: string): MigrationReceipt | null {
+    const all = [...this.#dependencies.view.migrations.values()];
+    return all.findLast(({ guest, side }) => guest === vm && side === 'source')?.receipt ?? null;
+  }
+
+  #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MigrationEnded>): void {
+    if (effect.type === 'migrate') return this.#migrate(order, context);
+    const { node, history, migrationBandwidth } = this.#dependencies;
+    const { operator, planId, maxBandwidth } = order.migration;
+    const about = { migrationId: effect.migrationId, done: () => {} };
+    switch (effect.type) {
+      case 'attribute':
+        return history.attribute(effect.migrationId, { operator, planId });
+      case 'cancel':
+        return context.effect(() => node.tell({ type: 'cancel', ...about }));
+      case 'cutover':
+        return context.effect(() => node.tell({ type: 'cutover', ...about }));
+      case 'giveUp': {
+        const reason = new DwcpError(effect.problem.code as ErrorCode, effect.problem.message);
+        return context.effect(() => node.tell({ type: 'cancel', reason, ...about }));
+      }
+      case 'limit': {
+        const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
+        context.effect(() => node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...about }));
+      }
+    }
+  }
+
+  #migrate<M>({ migration, planner }: Order, context: ActorContext<M | MigrationEnded>): void {
+    const done = context.completion<MigrationReceipt>((ended) => {
+      const outcome = ended.ok ? succeeded(faultOf(mismatchErrorOf(ended.value))) : ended;
+      return { type: 'ended', migration, planner, outcome };
+    });
+    const { node, view, random, history, migrationBandwidth } = this.#dependencies;
+    const { vm: guestName, to, maxDowntimeMs, operator, planId, disks } = migration;
+    const maxBandwidth = lowestLimit(migration.maxBandwidth, migrationBandwidth);
+    const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
+    const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
+    const options = { to, maxBandwidth, ...holdOptions, ...migrateOptions };
+    const ids = newMigrationId(random);
+    history.attribute(ids.migrationId, { operator, planId });
+    // Note that this migration depends on the `prediction` feature flag, so that a rollout of the
+    // flag can judge the result. The flag decided which bandwidth estimates the plan used.
+    view.flags.choose('prediction', ids.migrationId);
+    context.effect(() => {
+      const tellResult = node.tell({ type: 'migrate', guestName, options, done, ...ids });
+      if (tellResult !== 'accepted')
+        done(
+          failed(
+            new DwcpError(
+              'ERR_DWCP_LIMIT',
+              `the agent of "${this.#dependencies.self}" is overloaded`,
+              {
+                hint: 'Try again in a few seconds.',
+              },
+            ),
+          ),
+        );
+    });
+  }
+}

@@ -1,0 +1,59 @@
+/** The process of an agent that is a service: its signals, its exit status, and systemd. */
+import { type Logger, pino } from 'pino';
+import { logDestination } from '../log/destination.ts';
+import { ServiceManager } from './service-manager.ts';
+
+interface SignalTarget {
+  reloadIdentity(): void;
+  stop(): Promise<void>;
+  /** Resolves with null unless the agent has halted. */
+  readonly ended: Promise<Error | null>;
+}
+
+export class ManagedProcess {
+  readonly #systemd = ServiceManager.take();
+  #release: (() => void) | null = null;
+
+  /** Only the first call counts. The same signal to stop, sent again, ends the process at once. */
+  handleSignals(agent: () => SignalTarget, logger: Logger): void {
+    if (this.#release !== null) return;
+    const reload = (): void => reloadIdentity(agent(), logger);
+    const stop = (signal: NodeJS.Signals): void => {
+      logger.info({ signal }, 'stopping; VMs keep running');
+      this.#systemd?.stopping('stopped; VMs keep running');
+      void agent().stop();
+      void agent().ended.then((haltError) => haltError === null && process.exit(0));
+    };
+    process.on('SIGHUP', reload).once('SIGINT', stop).once('SIGTERM', stop);
+    this.#release = () => {
+      process.off('SIGHUP', reload).off('SIGINT', stop).off('SIGTERM', stop);
+    };
+  }
+
+  releaseSignals(): void {
+    this.#release?.();
+  }
+
+  ready(status: string): void {
+    this.#systemd?.ready(status);
+  }
+
+  /** Exits with the status that tells systemd whether to start the agent again. Otherwise returns. */
+  exitUnderSystemd(error: unknown): void {
+    if (this.#systemd === null) return;
+    pino({ base: { node: 'dwcp' } }, logDestination('text')).error(
+      { err: error },
+      'the agent cannot run',
+    );
+    process.exit(this.#systemd.failed(error));
+  }
+}
+
+function reloadIdentity(agent: SignalTarget, logger: Logger): void {
+  try {
+    agent.reloadIdentity();
+    logger.info('reloaded the certificates');
+  } catch (error) {
+    logger.error({ err: error }, 'cannot reload the certificates; the previous ones stay in use');
+  }
+}

@@ -1,0 +1,124 @@
+/** Runs an agent until it is stopped or halts, and restarts it for a recovery or a rejoin. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { RestartNeeded } from '../../actors/consensus/cluster-errors.ts';
+import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
+import type { StartAgentOptions } from '../../api/agent.ts';
+import type { DwcpNode } from '../../api.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { prepareRejoin } from '../admin/recovery.ts';
+import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts';
+import type { AgentConfig } from '../config.ts';
+import { ProgramRun } from './program-run.ts';
+
+export interface RestartingDependencies extends Omit<AgentDependencies, 'rejoin'> {
+  readonly onStart: StartAgentOptions['onStart'];
+  /** Called at each start, once the ports listen. */
+  readonly onReady: (agent: RunningAgent) => void;
+}
+
+type RunEnd = 'stop' | 'rejoin' | DwcpError;
+
+/** Lets the answer to `dwcp host rejoin` leave before the agent stops. */
+const ANSWER_MS = 100;
+
+/** One node, with its servers and the embedder's code. */
+interface Run {
+  readonly running: RunningAgent;
+  readonly program: ProgramRun;
+  /** Resolves with the first reason to stop. */
+  readonly ending: Promise<RunEnd>;
+  readonly end: (why: RunEnd) => void;
+}
+
+export class RestartingAgent {
+  /** Resolves once everything has stopped: with the reason for a halt, or with null after `stop`. */
+  readonly ended: Promise<DwcpError | null>;
+  readonly #config: AgentConfig;
+  readonly #dependencies: RestartingDependencies;
+  #run: Run;
+  #isStopping = false;
+
+  static async start(
+    config: AgentConfig,
+    dependencies: RestartingDependencies,
+  ): Promise<RestartingAgent> {
+    return new RestartingAgent(config, dependencies, await startRun(config, dependencies));
+  }
+
+  private constructor(config: AgentConfig, dependencies: RestartingDependencies, first: Run) {
+    this.#config = config;
+    this.#dependencies = dependencies;
+    this.#run = first;
+    this.ended = this.#runUntilStopped().catch(asDwcpError);
+  }
+
+  /** The current node, for the embedder. */
+  lendNode(): DwcpNode {
+    return this.#run.program.lendNode();
+  }
+
+  reloadIdentity(): void {
+    this.#run.running.node.reloadIdentity();
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    this.#run.end('stop');
+    await this.ended;
+  }
+
+  async #runUntilStopped(): Promise<DwcpError | null> {
+    for (;;) {
+      const { running, program, ending } = this.#run;
+      const end = await ending;
+      await Promise.all([program.end(), running.stop()]);
+      if (end === 'stop') return null;
+      if (end === 'rejoin') await prepareRejoin(this.#config.dataDir);
+      else if (end instanceof RestartNeeded) this.#dependencies.logger.warn(end.message);
+      else return end;
+      if (this.#isStopping) return null;
+      program.refuseRestart();
+      this.#run = await startRun(this.#config, this.#dependencies);
+      if (this.#isStopping) this.#run.end('stop');
+    }
+  }
+}
+
+async function startRun(config: AgentConfig, dependencies: RestartingDependencies): Promise<Run> {
+  let isEnding = false;
+  let end = (_why: RunEnd): void => {};
+  const ending = new Promise<RunEnd>((resolve) => {
+    end = (why) => {
+      isEnding = true;
+      resolve(why);
+    };
+  });
+  let admitVms = (): void => {};
+  const running = await runAgent(config, {
+    ...dependencies,
+    rejoin: () => void sleep(ANSWER_MS).then(() => end('rejoin')),
+    startNode: async (options) => {
+      const node = await dependencies.startNode(options);
+      admitVms = holdAdmissions(node);
+      node.events$.subscribe({
+        next: (event) => event.type === 'halted' && end(event.error),
+        // The embedder has stopped the node itself.
+        complete: () => end('stop'),
+      });
+      return node;
+    },
+  });
+  const program = new ProgramRun(running.node, dependencies.onStart, end, dependencies.logger);
+  dependencies.onReady(running);
+  // An `onStart` that fails at once may not have called `eachVm`, so its node admits no VM.
+  setImmediate(() => isEnding || admitVms());
+  return { running, program, ending, end };
+}
+
+function asDwcpError(cause: unknown): DwcpError {
+  if (cause instanceof DwcpError) return cause;
+  return new DwcpError('ERR_DWCP_CLOSED', `the agent cannot go on: ${cause}`, {
+    hint: 'Start it again. Its VMs keep running.',
+    cause,
+  });
+}

@@ -1,0 +1,254 @@
+/**
+ * Freezes a VM's process with SIGSTOP and confirms that it is frozen, which requires seeing every
+ * thread stopped. PIDs are reused, so a process is identified by PID and start time.
+ */
+
+import { readdirSync, readFileSync } from 'node:fs';
+import type { OnProgress } from '../ports/vmm/progress.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { watchProgress } from './process-progress.ts';
+
+export interface ProcessIdentity {
+  readonly pid: number;
+  /** Field 22 of `/proc/PID/stat`, in clock ticks since boot. */
+  readonly startTicks: number;
+}
+
+const STOP_TIMEOUT_MS = 5_000;
+/** Freeing a large VM's memory takes longer, but shows as processor time. */
+const EXIT_STALL_MS = 10_000;
+const POLL_INTERVAL_MS = 1;
+/** After its first second, a wait is not worth a thousand looks a second. */
+const SLOW_POLL = { afterMs: 1_000, intervalMs: 20 };
+const THAW_RETRY_MS = 10;
+const CEPH_THREAD =
+  /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
+
+/** By pid and start time: the thaws that wait until the kernel answers. */
+const waitingThaws = new Map<string, NodeJS.Timeout>();
+
+/** The start time of a process. Null if it is gone or a zombie. Throws as `identifyProcess` does. */
+export function readStartTicks(pid: number): number | null {
+  return identifyProcess(pid)?.startTicks ?? null;
+}
+
+/** Null only if the kernel says that the process is gone. Throws if it gives no answer. */
+export function identifyProcess(pid: number): ProcessIdentity | null {
+  const startTicks = queryStartTicks(pid);
+  if (startTicks !== 'unknown') return startTicks === 'gone' ? null : { pid, startTicks };
+  throw new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot tell whether process ${pid} still runs`, {
+    hint: `Check that the agent can read /proc/${pid}/stat and has descriptors left, then try again.`,
+  });
+}
+
+/**
+ * A process counts as alive until all its threads have ended, because threads that outlive the main
+ * thread still run the VM and hold its memory and devices.
+ */
+function queryStartTicks(pid: number): number | 'gone' | 'unknown' {
+  try {
+    const stat = parseStat(readFileSync(`/proc/${pid}/stat`, 'utf8'));
+    if (stat === null) return 'unknown';
+    return hasEnded(stat) && !hasOtherThreads(pid) ? 'gone' : stat.startTicks;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    return code === 'ENOENT' || code === 'ESRCH' ? 'gone' : 'unknown';
+  }
+}
+
+function hasEnded({ state }: ProcessStat): boolean {
+  return state === 'Z' || state === 'X';
+}
+
+function hasOtherThreads(pid: number): boolean {
+  return readdirSync(`/proc/${pid}/task`).some((task) => task !== String(pid));
+}
+
+/** False only if the kernel says so. An agent that has run out of descriptors cannot tell. */
+export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
+  const processLookup = queryStartTicks(pid);
+  return processLookup === startTicks || processLookup === 'unknown';
+}
+
+/**
+ * True when the process lives and each of its threads is stopped (state `T`), or has ended. Ceph's
+ * threads do not count: `dwcp-release` lets them run, and they cannot run the VM.
+ */
+export function allThreadsStopped(identity: ProcessIdentity): boolean {
+  // The main thread of a VM that is not frozen settles the question, however many others it has.
+  const main = readStat(`/proc/${identity.pid}/stat`);
+  if (main !== null && main.state !== 'T' && !hasEnded(main)) return false;
+  const threads = threadsOf(identity);
+  const isHarmless = ({ stat, isCeph }: Thread): boolean =>
+    isCeph || (stat !== null && (stat.state === 'T' || hasEnded(stat)));
+  return threads.length > 0 && threads.every(isHarmless);
+}
+
+/** The ids of the threads that Ceph's client libraries have started in a process. */
+export function cephThreads(identity: ProcessIdentity): readonly string[] {
+  return threadsOf(identity).flatMap(({ id, isCeph }) => (isCeph ? id : []));
+}
+
+interface Thread {
+  readonly id: string;
+  readonly stat: ProcessStat | null;
+  readonly isCeph: boolean;
+}
+
+/** Empty if the process is gone. */
+function threadsOf(identity: ProcessIdentity): readonly Thread[] {
+  const main = readStat(`/proc/${identity.pid}/stat`);
+  if (main === null || !isAlive(identity)) return [];
+  try {
+    return readdirSync(`/proc/${identity.pid}/task`).map((id) => {
+      const stat = readStat(`/proc/${identity.pid}/task/${id}/stat`);
+      // QEMU's unnamed threads inherit the name of the process, which its operator chooses.
+      const isCeph = stat !== null && stat.name !== main.name && CEPH_THREAD.test(stat.name);
+      return { id, stat, isCeph };
+    });
+  } catch {
+    return [];
+  }
+}
+
+/**
+ * Sends SIGSTOP and completes when every thread is stopped. Refuses a traced process, because its
+ * tracer could resume it.
+ */
+export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
+  cancelThaw(identity);
+  const tracer = tracerOf(identity.pid);
+  if (tracer !== null) {
+    const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
+    const hint = 'End that debugger or strace, and migrate the VM again.';
+    setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }))));
+    return;
+  }
+  signal(identity, 'SIGSTOP');
+  pollUntil(
+    { holds: () => allThreadsStopped(identity), isPossible: () => isAlive(identity) },
+    {
+      timeoutMs: STOP_TIMEOUT_MS,
+      timeoutMessage: `the VM cannot be paused: its process ${identity.pid} did not stop after SIGSTOP`,
+    },
+    done,
+  );
+}
+
+function tracerOf(pid: number): string | null {
+  try {
+    return (
+      /^TracerPid:\s+([1-9]\d*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? null
+    );
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * SIGCONT. While `/proc` is unreadable the pid may be another frozen VM's, so the signal waits until
+ * the kernel answers. A later `freeze` or `kill` cancels it.
+ */
+export function thaw(identity: ProcessIdentity): void {
+  cancelThaw(identity);
+  if (signal(identity, 'SIGCONT') !== 'unknown') return;
+  waitingThaws.set(keyOf(identity), setTimeout(thaw, THAW_RETRY_MS, identity).unref());
+}
+
+function cancelThaw(identity: ProcessIdentity): void {
+  clearTimeout(waitingThaws.get(keyOf(identity)));
+  waitingThaws.delete(keyOf(identity));
+}
+
+function keyOf({ pid, startTicks }: ProcessIdentity): string {
+  return `${pid} ${startTicks}`;
+}
+
+/** SIGKILL; done when the process has exited, at once when it was gone already. */
+export function kill(
+  identity: ProcessIdentity,
+  done: Completion<void>,
+  onProgress?: OnProgress,
+): void {
+  cancelThaw(identity);
+  signal(identity, 'SIGKILL');
+  let isOverdue = false;
+  const onOverdue = (): void => {
+    isOverdue = true;
+  };
+  const limit = { stallMs: EXIT_STALL_MS, onOverdue };
+  const endWatch = watchProgress({ pid: () => identity.pid, onProgress, limit });
+  pollUntil(
+    { holds: () => !isAlive(identity), isPossible: () => !isOverdue },
+    { timeoutMs: Infinity, timeoutMessage: `process ${identity.pid} did not exit after SIGKILL` },
+    (outcome) => {
+      endWatch();
+      done(outcome);
+    },
+  );
+}
+
+function signal(identity: ProcessIdentity, name: NodeJS.Signals): 'sent' | 'refused' | 'unknown' {
+  const processLookup = queryStartTicks(identity.pid);
+  if (processLookup !== identity.startTicks)
+    return processLookup === 'unknown' ? processLookup : 'refused';
+  try {
+    process.kill(identity.pid, name);
+    return 'sent';
+  } catch {
+    return 'refused';
+  }
+}
+
+/**
+ * Polls for a condition that the kernel sends no notification for, such as a process having
+ * stopped.
+ */
+export function pollUntil(
+  { holds, isPossible }: { readonly holds: () => boolean; readonly isPossible: () => boolean },
+  { timeoutMs, timeoutMessage }: { readonly timeoutMs: number; readonly timeoutMessage: string },
+  done: Completion<void>,
+): void {
+  const beganMs = performance.now();
+  const poll = (): void => {
+    if (holds()) return done(succeeded(undefined));
+    const waitedMs = performance.now() - beganMs;
+    if (!isPossible() || waitedMs > timeoutMs) {
+      return done(
+        failed(
+          new DwcpError('ERR_DWCP_GUEST_FAILED', timeoutMessage, {
+            hint: 'Check the process with ps; it may be gone, or stuck in the kernel.',
+          }),
+        ),
+      );
+    }
+    setTimeout(poll, waitedMs < SLOW_POLL.afterMs ? POLL_INTERVAL_MS : SLOW_POLL.intervalMs);
+  };
+  setImmediate(poll);
+}
+
+interface ProcessStat {
+  readonly name: string;
+  readonly state: string;
+  readonly startTicks: number;
+}
+
+function readStat(path: string): ProcessStat | null {
+  try {
+    return parseStat(readFileSync(path, 'utf8'));
+  } catch {
+    return null;
+  }
+}
+
+function parseStat(text: string): ProcessStat | null {
+  // The command name in parentheses may itself contain spaces and parentheses, so look for the last
+  // `)`.
+  const nameEnd = text.lastIndexOf(')');
+  const name = text.slice(text.indexOf('(') + 1, nameEnd);
+  const fields = text.slice(nameEnd + 2).split(' ');
+  const [state, startTicks] = [fields[0], Number(fields[19])];
+  return state === undefined || !Number.isSafeInteger(startTicks)
+    ? null
+    : { name, state, startTicks };
+}

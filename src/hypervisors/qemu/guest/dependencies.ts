@@ -1,0 +1,20 @@
+/** The dependencies of a `QemuGuest`. Production and the simulator each supply their own. */
+import type { Clock } from '../../../ports/clock.ts';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
+import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
+
+export interface QemuGuestDependencies {
+  readonly process: QemuProcess;
+  readonly clock: Clock;
+  /**
+   * The VM's description, saved when dwcp began to manage it, because a frozen QEMU cannot be
+   * queried.
+   */
+  readonly description: GuestDescription;
+  readonly files: GuestFiles;
+  readonly inspector: QemuInspector;
+  readonly memory: SourceMemory;
+  readonly disks: SourceDisks;
+}

@@ -1,0 +1,139 @@
+/**
+ * Restores QEMU's migration settings after a migration. The original values are saved in the run
+ * directory before the first change, so that a restarted agent can restore them too.
+ */
+
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
+import { Phases, type Transitions } from '../../../protocols/phases.ts';
+import {
+  originalSettings,
+  restoreSettings,
+  settingsToSave,
+} from '../../../protocols/qemu/source/saved-settings.ts';
+import { runCommand } from '../../../protocols/vmm/dialogue.ts';
+import { readSettings } from '../../../protocols/vmm/settings.ts';
+import { isMigrationOver, migrationInfo } from '../../../protocols/vmm/status.ts';
+import type { Completion } from '../../../util/errors.ts';
+import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
+import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import type { QemuGuestDependencies } from './dependencies.ts';
+
+/** `due`: dwcp's migration has ended, but QEMU's settings are not restored yet. */
+type Phase = 'idle' | 'migrating' | 'due';
+
+const TRANSITIONS: Transitions<Phase> = {
+  idle: ['migrating'],
+  migrating: ['migrating', 'due'],
+  due: ['migrating', 'idle'],
+};
+
+export class SettingsRestorer {
+  readonly #dependencies: QemuGuestDependencies;
+  readonly #phases: Phases<Phase>;
+  /**
+   * True if a previous agent process died during a migration, and so may have left an NBD server
+   * and dirty bitmaps in QEMU.
+   */
+  #isInherited: boolean;
+  /**
+   * Serialises saving and restoring, so that dwcp's own values are never saved as the operator's.
+   */
+  readonly #queue: (() => void)[] = [];
+
+  constructor(dependencies: QemuGuestDependencies) {
+    this.#dependencies = dependencies;
+    this.#isInherited = dependencies.files.savedSettings() !== null;
+    this.#phases = new Phases("QEMU's settings", TRANSITIONS, this.#isInherited ? 'due' : 'idle');
+  }
+
+  get isMigrating(): boolean {
+    return this.#phases.is('migrating');
+  }
+
+  get isDue(): boolean {
+    return this.#phases.is('due');
+  }
+
+  get isRestoring(): boolean {
+    return this.isDue && this.#queue.length > 0;
+  }
+
+  /**
+   * Reads the migration settings that the operator configured in QEMU, even while a migration has
+   * replaced them with dwcp's own.
+   */
+  original(done: Completion<MigrationSettings>): void {
+    this.#runSerialized(this.#original(), done);
+  }
+
+  /**
+   * Saves QEMU's migration settings; call it before changing any. On a destination, `source` holds
+   * the source QEMU's original settings, which are restored here after the migration. Completes
+   * with the settings that QEMU has now.
+   */
+  begin(source: MigrationSettings | null, done: Completion<MigrationSettings>): void {
+    this.#phases.enter('migrating');
+    this.#runSerialized(this.#save(source), done);
+  }
+
+  /** Call when the migration has ended and this host owns the VM. */
+  end(): void {
+    if (this.isMigrating) this.#phases.enter('due');
+  }
+
+  /**
+   * Puts back QEMU's original migration settings, if both dwcp's migration and QEMU's have ended.
+   * Never fails: after an error, the next call tries again.
+   */
+  *restore(): Steps<void> {
+    if (this.isDue) yield* tryCall<void>((done) => this.#runSerialized(this.#restore(), done));
+  }
+
+  /**
+   * Runs `trial`, a check that temporarily changes QEMU's state. During a migration the check is
+   * skipped and counts as passed.
+   */
+  whileIdle(trial: (done: Completion<void>) => void, done: Completion<void>): void {
+    this.#runSerialized(this.#try(trial), done);
+  }
+
+  *#original(): Steps<MigrationSettings> {
+    const { process, files } = this.#dependencies;
+    return originalSettings(yield* dialogueSteps(process, readSettings()), files.savedSettings());
+  }
+
+  *#save(source: MigrationSettings | null): Steps<MigrationSettings> {
+    const { process, files } = this.#dependencies;
+    const found = yield* dialogueSteps(process, readSettings());
+    files.saveSettings(settingsToSave(found, files.savedSettings(), source));
+    return found;
+  }
+
+  *#restore(): Steps<void> {
+    const { process, files, disks } = this.#dependencies;
+    if (!this.isDue) return;
+    // Check first, because in post-copy the VM runs long before QEMU's migration ends, and QEMU
+    // would not refuse the change.
+    const info = migrationInfo(yield* dialogueSteps(process, runCommand('query-migrate')));
+    if (!isMigrationOver(info) || !this.isDue) return;
+    yield* dialogueSteps(process, restoreSettings(files.savedSettings()));
+    if (this.#isInherited) yield* call<void>((done) => disks.removeLeftovers(done));
+    this.#isInherited = false;
+    files.forgetSettings();
+    if (this.isDue) this.#phases.enter('idle');
+  }
+
+  *#try(trial: (done: Completion<void>) => void): Steps<void> {
+    if (!this.isMigrating) yield* call(trial);
+  }
+
+  #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
+    const turn = (): void =>
+      runSteps(this.#dependencies.clock, steps, (outcome) => {
+        this.#queue.shift();
+        this.#queue[0]?.();
+        done(outcome);
+      });
+    if (this.#queue.push(turn) === 1) turn();
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * Pins each device to its current bus address. QEMU gives a device without an address the first
+ * free one, so after an unplug the remaining devices would shift on the destination and no longer
+ * match the guest's state.
+ */
+import { type CommandOption, Settings } from '../../vmm/command-line.ts';
+import { idOf, type VmDefinition } from '../../vmm/definition.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
+import { devicePaths } from './device-paths.ts';
+import { readPlugged } from './plugged-devices.ts';
+
+/** The address properties of PCI, SCSI, virtio-serial and memory devices. */
+const ADDRESS_PROPERTIES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun', 'nr', 'slot']);
+
+/** Adds each `-device`'s current address to its option. */
+export function withDeviceAddresses(
+  qmp: QmpClient,
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+): Promise<readonly CommandOption[]> {
+  return withSettings(options, vm, async (path) => {
+    const device = vm.devices.find((each) => each.path === path);
+    const settings = device === undefined ? {} : (await readPlugged(qmp, device)).settings;
+    return Object.fromEntries(
+      Object.entries(settings).filter(([key]) => ADDRESS_PROPERTIES.has(key)),
+    );
+  });
+}
+
+/**
+ * Pins USB devices to their ports, using `info usb` because no property shows a port that QEMU
+ * chose. Ports behind a hub are skipped, since QEMU may have added the hub itself.
+ */
+export async function withUsbPorts(
+  qmp: QmpClient,
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+): Promise<readonly CommandOption[]> {
+  if (!vm.devices.some(({ type }) => type.startsWith('usb-'))) return options;
+  const usbListing = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usb' });
+  const rows = [...usbListing.matchAll(/, Port (\d+), .*, ID: (\S+)/g)];
+  return withSettings(options, vm, async (path) => {
+    const port = rows.find(([, , id]) => id === idOf(path))?.[1];
+    return port === undefined ? {} : { port };
+  });
+}
+
+async function withSettings(
+  options: readonly CommandOption[],
+  vm: VmDefinition,
+  settingsAt: (path: string) => Promise<Readonly<Record<string, unknown>>>,
+): Promise<readonly CommandOption[]> {
+  const paths = devicePaths(options, vm);
+  const changed: CommandOption[] = [];
+  for (const option of options) {
+    const path = paths.get(option);
+    const more = path === undefined ? {} : await settingsAt(path);
+    const value = String(Settings.read(option.value ?? '', 'driver').with(more));
+    changed.push(Object.keys(more).length === 0 ? option : { ...option, value });
+  }
+  return changed;
+}

@@ -1,0 +1,82 @@
+/**
+ * Everything that a source tells its destination about a VM. `readDestinationParameters` validates it on
+ * arrival.
+ */
+
+import { resolve } from 'node:path';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import type { VmDefinition } from '../../vmm/definition.ts';
+import { workingDirectoryOf } from '../../vmm/find-process.ts';
+import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
+import type { QmpClient } from '../../vmm/qmp.ts';
+import { readRamBlocks } from '../checks/ram-blocks.ts';
+import { confinementOf, expectConfinement } from '../confinement/confinement.ts';
+import { withCurrentDisplays } from '../consoles/listening.ts';
+import { passwordWarnings } from '../consoles/passwords.ts';
+import { createdFiles } from '../host-files/created-files.ts';
+import { permissionsOf } from '../host-files/directories.ts';
+import { pidFileOf } from '../host-files/pid-file.ts';
+import { portableArguments, requireArgumentLimits } from '../launch-arguments.ts';
+import { monitorPaths } from '../monitors.ts';
+import type { QemuRecord } from '../run-directory.ts';
+import { destinationArguments } from './destination-arguments.ts';
+import type { Network } from './networks.ts';
+
+/**
+ * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
+ * lists of copied and shared disks.
+ */
+export interface LaunchParameters extends Readonly<Record<string, unknown>> {
+  readonly args: readonly string[];
+  readonly vm: VmDefinition;
+  readonly sharedDisks: readonly string[];
+}
+
+/** The VM's record, with its configuration files expanded into `args`. */
+export interface LaunchSource extends QemuRecord {
+  readonly networks: Promise<readonly Network[]>;
+}
+
+export async function describeLaunch(
+  qmp: QmpClient,
+  pid: number,
+  source: LaunchSource,
+  warnings: WarningCollector,
+): Promise<LaunchParameters> {
+  const workingDirectory = workingDirectoryOf(pid);
+  const { args: argv, sharedDisks, monitors = [], pidFile: placedPidFile } = source;
+  const [vm, networks, ramBlocks] = await Promise.all([
+    readDefinition(qmp, workingDirectory),
+    source.networks,
+    readRamBlocks(qmp),
+  ]);
+  const args = await destinationArguments({
+    qmp,
+    vm,
+    args: argv,
+    workingDirectory,
+    networks,
+    pid,
+    warnings,
+  });
+  const confinement = await confinementOf(pid);
+  expectConfinement(confinement, warnings);
+  const pidFile = pidFileOf(pid) ?? placedPidFile;
+  const files = [...createdFiles(args), ...monitorPaths(monitors), confinement.root, pidFile];
+  for (const warning of passwordWarnings(args)) warnings.warn(warning);
+  const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
+  return {
+    args: requireArgumentLimits(portableArguments(await withCurrentDisplays(qmp, args), null)),
+    sharedDisks: shared,
+    folder: workingDirectory,
+    vm,
+    monitors,
+    confinement,
+    pidFile,
+    permissions: permissionsOf(
+      files.flatMap((file) => (file ? resolve(workingDirectory, file) : [])),
+    ),
+    ramBlocks,
+    awaitsStart: true,
+  };
+}

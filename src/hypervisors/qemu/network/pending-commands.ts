@@ -1,0 +1,163 @@
+/**
+ * The commands that are due when a VM arrives and when its QEMU ends, such as removing its macvtap.
+ * They are kept on disk, because the agent may restart before either.
+ */
+
+import { randomBytes } from 'node:crypto';
+import { rmSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import { attempt } from '../../../util/steps.ts';
+import { HOST_RECORDS } from '../../host-records.ts';
+import { isAlive, type ProcessIdentity } from '../../process-control.ts';
+import { listRecordFiles, readRecordFile } from '../../record-file.ts';
+import { type Command, run } from '../../vmm/host/iproute.ts';
+
+export interface PendingCommandList {
+  /** Null while QEMU starts. */
+  readonly process: ProcessIdentity | null;
+  readonly onArrival: readonly Command[];
+  readonly onEnd: readonly Command[];
+}
+
+const commands = z.array(
+  z.object({ argv: z.array(z.string()), env: z.record(z.string(), z.string()).optional() }),
+);
+const schema: z.ZodType<PendingCommandList> = z.object({
+  process: z.object({ pid: z.number(), startTicks: z.number() }).nullable(),
+  onArrival: commands,
+  onEnd: commands,
+});
+
+const NO_PENDING_COMMANDS: PendingCommandList = { process: null, onArrival: [], onEnd: [] };
+const POLL_MS = 200;
+const byDataDir = new Map<string, PendingCommands>();
+
+export class PendingCommands {
+  /** Told of each command that fails when nobody waits for it. */
+  warn: (message: string) => void = () => {};
+  /** The keys of an earlier agent's lists whose arrival is still due, by the pid of their QEMU. */
+  readonly inheritedArrivals: Map<number, string> = new Map();
+  readonly #directory: string;
+  readonly #lists = new Map<string, PendingCommandList>();
+  readonly #runningCleanUps = new Set<Promise<void>>();
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(dataDir: string) {
+    this.#directory = join(dataDir, 'qemu-networks');
+  }
+
+  static of(dataDir: string): PendingCommands {
+    const pendingCommands = byDataDir.get(resolve(dataDir)) ?? new PendingCommands(dataDir);
+    byDataDir.set(resolve(dataDir), pendingCommands);
+    return pendingCommands;
+  }
+
+  static newKey(): string {
+    return randomBytes(4).toString('hex');
+  }
+
+  /** Takes over from an earlier agent. */
+  async recover(warn: (message: string) => void): Promise<void> {
+    this.warn = warn;
+    for (const [key, list] of this.#readStoredLists()) {
+      if (this.#lists.has(key)) continue;
+      this.#lists.set(key, list);
+      if (list.process === null) void this.end(key);
+      else if (isAlive(list.process) && list.onArrival.length > 0)
+        this.inheritedArrivals.set(list.process.pid, key);
+    }
+    await this.sweep();
+  }
+
+  /** Throws if the list cannot be stored. Call it before the change that `onEnd` undoes. */
+  add(
+    key: string,
+    { onArrival = [], onEnd = [] }: Partial<Omit<PendingCommandList, 'process'>>,
+  ): void {
+    if (onArrival.length + onEnd.length === 0) return;
+    const list = this.#lists.get(key) ?? NO_PENDING_COMMANDS;
+    this.#store(key, {
+      ...list,
+      onArrival: [...list.onArrival, ...onArrival],
+      onEnd: [...onEnd, ...list.onEnd],
+    });
+  }
+
+  /** Ends the list, if there is one, when this process ends. */
+  follow(key: string, { pid, startTicks }: ProcessIdentity): void {
+    const list = this.#lists.get(key);
+    if (list === undefined) return;
+    this.#store(key, { ...list, process: { pid, startTicks } });
+    this.#poll();
+  }
+
+  /** Runs every command, and then rejects if one failed. Resolves with whether any was due. */
+  async arrive(key: string): Promise<boolean> {
+    const due = this.#lists.get(key)?.onArrival ?? [];
+    if (due.length === 0) return false;
+    const failures = await runAll(due);
+    const list = this.#lists.get(key);
+    if (list !== undefined) attempt(() => this.#store(key, { ...list, onArrival: [] }));
+    if (failures.length > 0)
+      throw new Error(`the VM's network is incomplete: ${failures.join('; ')}`);
+    return true;
+  }
+
+  /** Never rejects. */
+  async end(key: string): Promise<void> {
+    const list = this.#lists.get(key);
+    if (list === undefined) return;
+    this.#lists.delete(key);
+    const ending = runAll(list.onEnd).then((failures) => {
+      for (const failure of failures) this.warn(`cleaning up a VM's network: ${failure}`);
+      attempt(() => rmSync(join(this.#directory, `${key}.json`), { force: true }));
+      this.#runningCleanUps.delete(ending);
+    });
+    this.#runningCleanUps.add(ending);
+    await ending;
+  }
+
+  /** Resolves once nothing is left of the QEMUs that have ended, so that their names and addresses are free. */
+  async sweep(): Promise<void> {
+    for (const [key, { process }] of this.#lists) {
+      if (process !== null && !isAlive(process)) void this.end(key);
+    }
+    this.#poll();
+    await Promise.all(this.#runningCleanUps);
+  }
+
+  /** Polls, because QEMU may be an earlier agent's child, or no longer managed. */
+  #poll(): void {
+    if (this.#timer !== null || this.#lists.size === 0) return;
+    this.#timer = setTimeout(() => {
+      this.#timer = null;
+      void this.sweep();
+    }, POLL_MS).unref();
+  }
+
+  #store(key: string, list: PendingCommandList): void {
+    this.#lists.set(key, list);
+    const path = join(this.#directory, `${key}.json`);
+    HOST_RECORDS.makeDirectory(this.#directory);
+    HOST_RECORDS.write(path, JSON.stringify(list));
+  }
+
+  #readStoredLists(): ReadonlyMap<string, PendingCommandList> {
+    const lists = new Map<string, PendingCommandList>();
+    const listing = attempt(() => listRecordFiles(HOST_RECORDS, this.#directory));
+    for (const file of listing.ok ? listing.value.filter((name) => name.endsWith('.json')) : []) {
+      const path = join(this.#directory, file);
+      const read = readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
+      if (read.type === 'present') lists.set(file.slice(0, -'.json'.length), read.value);
+    }
+    return lists;
+  }
+}
+
+async function runAll(due: readonly Command[]): Promise<readonly string[]> {
+  const failures: string[] = [];
+  for (const command of due)
+    await run(command).catch(({ message }: Error) => failures.push(message));
+  return failures;
+}

@@ -1,0 +1,54 @@
+/** What a source tells its destination about a VM's TPM. The state itself travels in QEMU's stream. */
+import { isAbsolute, normalize } from 'node:path';
+import { z } from 'zod';
+import { asPermissions, permissionsOf, type SourcePermissions } from '../host-files/directories.ts';
+import { refusePassthroughTpm } from './arguments.ts';
+import { KEY_OPTIONS, type SwtpmSettings } from './find-swtpm.ts';
+import { recordSwtpm, stateOf } from './record.ts';
+import { TPM_VERSIONS } from './state.ts';
+
+const isPlainPath = (path: string): boolean =>
+  isAbsolute(path) && normalize(path) === path && !path.includes('\0');
+
+export interface TpmParameters extends SwtpmSettings {
+  /** See `TpmState.identity`. */
+  readonly identity: string | null;
+  /** Those of the state directory, and of the directories above it. */
+  readonly permissions: SourcePermissions;
+}
+
+const schema: z.ZodType<TpmParameters> = z.object({
+  version: z.enum(TPM_VERSIONS),
+  statePath: z.string().max(4096).refine(isPlainPath).nullable(),
+  identity: z.string().max(100).nullable(),
+  keys: z.array(z.enum(KEY_OPTIONS)).max(KEY_OPTIONS.length).readonly(),
+  handsOverLock: z.boolean(),
+  permissions: z.unknown().transform(asPermissions),
+});
+
+/** Null if the VM has no TPM, or an emulator that dwcp cannot inspect. */
+export function describeTpm(
+  vm: string,
+  pid: number,
+  runDirectory: string,
+  args: readonly string[],
+): TpmParameters | null {
+  refusePassthroughTpm(vm, args);
+  const record = recordSwtpm(runDirectory, pid, args);
+  if (record === null) return null;
+  const { version, statePath, keys, handsOverLock } = record;
+  const state = stateOf(record);
+  const permissions = permissionsOf(state === null ? [] : [state.directory]);
+  return {
+    version,
+    statePath,
+    keys,
+    handsOverLock,
+    identity: state?.identity ?? null,
+    permissions,
+  };
+}
+
+export function asTpmParameters(value: unknown): TpmParameters | null {
+  return schema.safeParse(value).data ?? null;
+}

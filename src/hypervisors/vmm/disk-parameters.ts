@@ -1,0 +1,135 @@
+/**
+ * Parses which disks a migration copies and which are on shared storage. The source sends these
+ * lists in the VM's launch description, and the destination answers where it will store each copied
+ * disk.
+ */
+import { z } from 'zod';
+import { DISK_SECRET_BYTES } from '../../native.ts';
+import type {
+  DiskDescription,
+  GuestDescription,
+  IncomingEndpoint,
+  OutgoingOptions,
+} from '../../ports/hypervisor.ts';
+import type {
+  CopiedDisk,
+  DiskOffer,
+  DiskParameters,
+  OutgoingDisk,
+} from '../../ports/vmm/disk-parameters.ts';
+import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
+import {
+  BASES_MAX,
+  COPIED_FORMATS,
+  DISK_BYTES_MAX,
+} from '../../protocols/vmm/disks/copied-disks.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
+
+export const NO_DISKS: DiskParameters = { copied: [], shared: [] };
+
+const path = z.string().startsWith('/').max(4096);
+const bytes = z.number().int().nonnegative();
+const format = z.enum(COPIED_FORMATS);
+
+const copiedSchema: z.ZodType<CopiedDisk> = z.object({
+  name: z.string(),
+  format,
+  sizeBytes: bytes.max(DISK_BYTES_MAX),
+  usedBytes: bytes,
+  file: path,
+  nodeName: z.string(),
+  topBytes: bytes,
+  clusterBytes: bytes.nullable(),
+  likeness: z.string().nullable(),
+  bases: z.array(z.object({ file: path, format, likeness: z.string() })).max(BASES_MAX),
+  recordedEpoch: z.number().nullable(),
+  target: path.nullable(),
+  mayOverwrite: z.boolean(),
+  layers: z.array(z.object({ file: z.string(), format: z.string() })).optional(),
+});
+
+const diskParametersSchema: z.ZodType<DiskParameters> = z.object({
+  copied: z.array(copiedSchema).max(DISKS_MAX),
+  shared: z.array(z.object({ file: z.string(), inode: z.string().nullable() })),
+});
+
+export const secretSchema: z.ZodString = z
+  .string()
+  .regex(/^[0-9a-f]*$/)
+  .length(2 * DISK_SECRET_BYTES);
+
+const offerSchema: z.ZodType<DiskOffer> = z.object({
+  file: path,
+  holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
+  isSurveyed: z.boolean(),
+  secret: secretSchema,
+});
+
+/**
+ * Parses the lists of copied and shared disks from a VM's launch description. Throws
+ * `ERR_DWCP_PROTOCOL` if they are malformed, or if the copied disks differ from `disks`.
+ */
+export function readDiskParameters({
+  launch,
+  disks = [],
+}: Partial<Pick<GuestDescription, 'launch' | 'disks'>>): DiskParameters {
+  const { data } = diskParametersSchema.safeParse(
+    launch?.['disks'] ?? NO_DISKS,
+    JITLESS_PARSE_OPTIONS,
+  );
+  const textOf = (all: readonly DiskDescription[]): string =>
+    JSON.stringify(all.map(pickDiskDescription));
+  if (data !== undefined && textOf(data.copied) === textOf(disks)) return data;
+  throw new DwcpError(
+    'ERR_DWCP_PROTOCOL',
+    'the source sent an invalid description of the disks of the VM',
+    {
+      hint: 'Run the same release of dwcp on both hosts.',
+    },
+  );
+}
+
+/**
+ * Reads the destination's answer (offer) for each copied disk: where it will store the disk, and
+ * what that image already contains. Throws if the destination runs an older release, which sends no
+ * offers and has not checked the shared disks either.
+ */
+export function readOffers(
+  endpoint: IncomingEndpoint,
+  diskParameters: DiskParameters,
+): readonly DiskOffer[] {
+  if (!concernsDestination(diskParameters)) return [];
+  const { data } = z
+    .array(offerSchema)
+    .length(diskParameters.copied.length)
+    .safeParse(endpoint['disks']);
+  if (data !== undefined) return data;
+  throw new DwcpError('ERR_DWCP_FEATURE', 'the destination does not support disk migration', {
+    hint: 'Upgrade dwcp on the destination.',
+  });
+}
+
+/**
+ * The disks that a source copies, each with the destination's answer (`offer`): where it will store
+ * the disk, and what that image already contains.
+ */
+export function readOutgoingDisks(options: OutgoingOptions): readonly OutgoingDisk[] {
+  const diskParameters = readDiskParameters(options);
+  const offers = readOffers(options.endpoint, diskParameters);
+  return diskParameters.copied.map((disk, index) => ({ disk, offer: offers[index] as DiskOffer }));
+}
+
+export function concernsDestination({ copied, shared }: DiskParameters): boolean {
+  return copied.length > 0 || shared.some(({ inode }) => inode !== null);
+}
+
+/** The fields of a disk that the migration protocol needs. */
+export function pickDiskDescription({
+  name,
+  format,
+  sizeBytes,
+  usedBytes,
+}: DiskDescription): DiskDescription {
+  return { name, format, sizeBytes, usedBytes };
+}

@@ -1,0 +1,21 @@
+const WAITING_MAX = 1024;
+
+/** Runs the work for each key in the order of the calls. Rejects once too much waits for one key. */
+export class KeyedSerialQueue {
+  readonly #queues = new Map<string, { last: Promise<unknown>; length: number }>();
+
+  async run<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const queue = this.#queues.get(key) ?? { last: Promise.resolve(), length: 0 };
+    if (queue.length === WAITING_MAX) throw new Error(`${WAITING_MAX} calls wait for its storage`);
+    const working = queue.last.then(work, work);
+    queue.last = working;
+    queue.length += 1;
+    this.#queues.set(key, queue);
+    try {
+      return await working;
+    } finally {
+      queue.length -= 1;
+      if (queue.length === 0) this.#queues.delete(key);
+    }
+  }
+}

@@ -1,0 +1,97 @@
+/**
+ * Freezes the paused source VM for the switchover: flushes its storage, freezes it, releases its
+ * storage, records the freeze on disk, and then tells the destination (the `fenced` message).
+ * Sending that message is the point of no return.
+ */
+import { assert } from '../../../util/assert.ts';
+import type { Outcome } from '../../../util/errors.ts';
+import { type FreezeRecord, recordKey } from '../types.ts';
+import { abort, abortNow } from './abort.ts';
+import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
+
+const FLUSH_TIMEOUT_US = 30_000_000;
+
+export function freezeForSwitchover(state: SourceState): void {
+  state.cancelTimer('verify');
+  if (!state.handover.flushes) return freeze(state);
+  state.enter('fencing', 'flushing cached writes to shared storage');
+  state.pendingOperation = 'flushStorage';
+  state.setTimer('flush', FLUSH_TIMEOUT_US);
+  state.emit({ type: 'flushStorage' });
+}
+
+export function onStorageFlushed(state: SourceState, outcome: Outcome<void>): void {
+  state.cancelTimer('flush');
+  if (outcome.ok) freeze(state);
+  else abort(state, outcome.error, true);
+}
+
+function freeze(state: SourceState): void {
+  state.enter('fencing', 'freezing the VM for switchover');
+  state.pendingOperation = 'fence';
+  state.emit({ type: 'fence' });
+}
+
+export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void {
+  if (state.pendingAbort !== null) return abortNow(state);
+  if (!outcome.ok) return abort(state, outcome.error, true);
+  // In post-copy QEMU is not frozen, and answers for its locks itself.
+  if (state.handover.releases && !state.isPostcopy)
+    state.emit({ type: 'storage', step: 'release' });
+  storeFreezeRecord(state);
+}
+
+export function buildFreezeRecord({ options, isPostcopy: postcopy }: SourceState): FreezeRecord {
+  const { terms: parameters, to, reference } = options;
+  const { migrationId, guestName, epoch } = parameters;
+  return { reference, migrationId, guestName, to, epoch, postcopy };
+}
+
+function storeFreezeRecord(state: SourceState): void {
+  const { migrationId } = state.options.terms;
+  state.enter('fencePersisting', 'recording the switchover on disk');
+  state.pendingOperation = 'persistFence';
+  state.emit({
+    type: 'persist',
+    token: 'fence',
+    key: recordKey('fence', migrationId),
+    record: { kind: 'fence', value: buildFreezeRecord(state) },
+  });
+}
+
+export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>): void {
+  assert(
+    state.phase === 'fencePersisting' || state.phase === 'aborting',
+    'the fence is persisted once',
+  );
+  state.pendingOperation = null;
+  // The migration was cancelled or failed while the freeze of the VM was being recorded on disk.
+  // Aborting is safe, because the destination has not yet been told that the VM is frozen.
+  if (state.pendingAbort !== null) return abortNow(state);
+  if (!outcome.ok) return abort(state, outcome.error, true);
+  state.isFreezeRecordDurable = true;
+  // If the link is down, `onLinkRestored` tells the destination after reconnecting that the VM is
+  // frozen.
+  if (state.linkOutage === null) sendFrozen(state);
+}
+
+/**
+ * Tells the destination that the VM is frozen, which allows it to commit. This is the point of no
+ * return: from now on the source may resume the VM only if the replicated log says so.
+ */
+export function sendFrozen(state: SourceState): void {
+  state.enter('fenced', 'waiting for the destination to commit the change of owner');
+  const { epoch } = state.options.terms;
+  const { staysPaused, isPostcopy: postcopy } = state;
+  const message = {
+    type: 'fenced',
+    epoch,
+    postcopy,
+    ...(staysPaused ? { staysPaused } : {}),
+  } as const;
+  state.emit({ type: 'send', after: 'fence', message });
+  // Wait for the commit. If the destination is still loading the VM, allow extra time, up to the
+  // downtime limit.
+  const loadUs = state.isLoaded ? 0 : state.ladder.maxDowntimeMs * 1000;
+  state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadUs);
+}

@@ -1,0 +1,127 @@
+/**
+ * Collects a migration's warnings and notes. The source's travel in the VM's launch data, and the
+ * destination's in its replies. All are bounded and free of control characters, because a peer's
+ * text ends up on an operator's terminal.
+ */
+import type { Expectation, MigrationWarnings } from '../../ports/warnings.ts';
+import { DwcpError } from '../../util/errors.ts';
+
+export const WARNINGS_MAX = 16;
+export const WARNING_LENGTH_MAX = 400;
+
+type Launch = Readonly<Record<string, unknown>>;
+
+/** The remarks of one host. */
+export class WarningCollector {
+  readonly #warnings = new Set<string>();
+  readonly #notes = new Map<string, string>();
+  readonly #expectations: Expectation[] = [];
+  #honoured: readonly string[] = [];
+
+  /** Shown by a dry run and in the result, and logged. A repeated warning counts once. */
+  warn(text: string): void {
+    this.#warnings.add(text);
+  }
+
+  /** Destination: shown in the result. A replacement QEMU's note on the same topic replaces it. */
+  setNote(topic: string, text: string): void {
+    this.#notes.set(topic, text);
+  }
+
+  /** Source: what to do if the destination's release does not know `term`. */
+  expect(term: string, what: string, otherwise: Expectation['otherwise']): void {
+    this.#expectations.push({ term, what, otherwise });
+  }
+
+  /** Destination: confirms those of the source's expectations that are among the `known` terms. */
+  honour(launch: Launch, known: readonly string[]): void {
+    const expectedKeys = new Set(parseExpectations(launch).map(({ term }) => term));
+    this.#honoured = known.filter((term) => expectedKeys.has(term));
+  }
+
+  /** Source: the keys to add to the launch data. */
+  get launchFields(): Launch {
+    const warnings = boundedTexts([...this.#warnings]);
+    return {
+      ...(warnings.length > 0 && { warnings }),
+      ...(this.#expectations.length > 0 && { expectations: this.#expectations }),
+    };
+  }
+
+  /** Destination: what to tell the source. Null if there is nothing. */
+  get replyFields(): MigrationWarnings | null {
+    if (this.#warnings.size + this.#notes.size + this.#honoured.length === 0) return null;
+    const notes = [...this.#notes.values()];
+    return readWarnings({ warnings: [...this.#warnings], notes, honoured: this.#honoured });
+  }
+}
+
+/** Bounds and cleans a peer's remarks. */
+export function readWarnings(
+  received: { readonly [K in keyof MigrationWarnings]?: unknown } | null,
+): MigrationWarnings {
+  const { warnings, notes, honoured } = received ?? {};
+  return {
+    warnings: boundedTexts(warnings),
+    notes: boundedTexts(notes),
+    honoured: boundedTexts(honoured),
+  };
+}
+
+/**
+ * The warnings of both hosts, and one for each lesser expectation that the destination ignored.
+ * `told` is null if the destination's answer is unknown.
+ */
+export function warningsOf(
+  launch: Launch,
+  received: MigrationWarnings | null,
+  to: string,
+): readonly string[] {
+  const own = boundedTexts(launch['warnings']);
+  if (received === null) return own;
+  const lost = unmetExpectations(launch, received, 'warn').map(
+    ({ what }) => `the VM loses ${what}, because ${to} runs an older release of dwcp`,
+  );
+  return [...new Set([...own, ...boundedTexts(lost), ...received.warnings])];
+}
+
+/** The refusal for a vital expectation that the destination ignored. Null if there is none. */
+export function refusalOf(
+  launch: Launch,
+  received: MigrationWarnings,
+  to: string,
+): DwcpError | null {
+  const lost = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
+  if (lost.length === 0) return null;
+  const what = `${to} runs an older release of dwcp, with which the VM would lose ${lost.join(' and ')}`;
+  return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
+    hint: `Upgrade dwcp on ${to}, or choose another destination.`,
+  });
+}
+
+function unmetExpectations(
+  launch: Launch,
+  received: MigrationWarnings,
+  otherwise: Expectation['otherwise'],
+): Expectation[] {
+  return parseExpectations(launch).filter(
+    (each) => each.otherwise === otherwise && !received.honoured.includes(each.term),
+  );
+}
+
+function parseExpectations({ expectations }: Launch): readonly Expectation[] {
+  if (!Array.isArray(expectations)) return [];
+  return expectations.filter((each) => typeof each?.term === 'string');
+}
+
+function boundedTexts(texts: unknown): readonly string[] {
+  if (!Array.isArray(texts)) return [];
+  const shownTexts = texts.length > WARNINGS_MAX ? texts.slice(0, WARNINGS_MAX - 1) : texts;
+  const more = texts.length - shownTexts.length;
+  return [...shownTexts.map(sanitizeLine), ...(more > 0 ? [`and ${more} more`] : [])];
+}
+
+function sanitizeLine(text: unknown): string {
+  const line = String(text).replace(/[\p{Cc}\p{Cf}]/gu, ' ');
+  return line.length > WARNING_LENGTH_MAX ? `${line.slice(0, WARNING_LENGTH_MAX - 3)}...` : line;
+}

@@ -1,0 +1,95 @@
+/**
+ * Verifies signatures before a message is processed, and caches the results. The same vote arrives
+ * on its own, in certificates, and in every VIEW-CHANGE of a NEW-VIEW.
+ */
+
+import type { SignatureCheck } from '../../ports/group/signatures.ts';
+import { isEqual } from '../../util/equal-bytes.ts';
+import type { Effect, MemberId } from './types.ts';
+
+/** The size limits of one generation of the signature cache, which keeps two generations. */
+const CACHE_ENTRIES_MAX = 4096;
+const CACHE_BYTES_MAX = 4 << 20;
+
+interface PendingVerification {
+  readonly from: MemberId;
+  readonly unknown: readonly SignatureCheck[];
+  /** Called with the signatures that failed verification. */
+  readonly onVerified: (forged: readonly SignatureCheck[]) => void;
+}
+
+export class SignatureVerifier {
+  readonly #perMember: number;
+  readonly #emit: (effect: Effect) => void;
+  readonly #waiting = new Map<number, PendingVerification>();
+  /** The number of pending verifications per sender. */
+  readonly #pendingPerSender: number[] = [];
+  #cache = new Map<number, SignatureCheck>();
+  #previousCache = new Map<number, SignatureCheck>();
+  #cacheBytes = 0;
+  #id = 0;
+
+  constructor(perMember: number, emit: (effect: Effect) => void) {
+    this.#perMember = perMember;
+    this.#emit = emit;
+  }
+
+  /**
+   * Verifies signatures and then calls `then`, at once if all of them are cached. If the sender
+   * `from` already has too many verifications pending, `then` is never called.
+   */
+  verify(
+    from: MemberId,
+    checks: readonly SignatureCheck[],
+    onVerified: PendingVerification['onVerified'],
+  ): void {
+    const unknown = checks.filter((check) => !this.isCached(check));
+    if (unknown.length === 0) return onVerified(unknown);
+    const count = this.#pendingPerSender[from] ?? 0;
+    if (count >= this.#perMember) return;
+    this.#pendingPerSender[from] = count + 1;
+    this.#id += 1;
+    this.#waiting.set(this.#id, { from, unknown, onVerified });
+    this.#emit({ type: 'verify', id: this.#id, checks: unknown });
+  }
+
+  onResults(id: number, valid: readonly boolean[]): void {
+    const verification = this.#waiting.get(id);
+    if (verification === undefined) return;
+    this.#waiting.delete(id);
+    const { from, unknown, onVerified } = verification;
+    this.#pendingPerSender[from] = (this.#pendingPerSender[from] ?? 1) - 1;
+    const forged: SignatureCheck[] = [];
+    unknown.forEach((check, at) => {
+      if (valid[at] === true) this.cacheVerified(check);
+      else forged.push(check);
+    });
+    onVerified(forged);
+  }
+
+  /** Caches a signature that was verified, or that this replica made itself. */
+  cacheVerified(check: SignatureCheck): void {
+    this.#cache.set(keyOf(check.signature), check);
+    this.#cacheBytes += check.statement.length;
+    if (this.#cache.size < CACHE_ENTRIES_MAX && this.#cacheBytes < CACHE_BYTES_MAX) return;
+    this.#previousCache = this.#cache;
+    this.#cache = new Map();
+    this.#cacheBytes = 0;
+  }
+
+  isCached({ member, statement, signature }: SignatureCheck): boolean {
+    const key = keyOf(signature);
+    const cachedResult = this.#cache.get(key) ?? this.#previousCache.get(key);
+    return (
+      cachedResult !== undefined &&
+      cachedResult.member === member &&
+      isEqual(cachedResult.signature, signature) &&
+      isEqual(cachedResult.statement, statement)
+    );
+  }
+}
+
+/** The cache key. A collision only costs a repeated verification. */
+function keyOf(signature: Uint8Array): number {
+  return ((signature[0] ?? 0) << 16) | ((signature[1] ?? 0) << 8) | (signature[2] ?? 0);
+}

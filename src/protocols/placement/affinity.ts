@@ -1,0 +1,62 @@
+/**
+ * Converts operators' affinity rules to the numeric form used in placement calculations (`AffinityConstraint`),
+ * and describes them as text.
+ */
+import type { VmRules, VmTie } from '../../ports/placement.ts';
+import type { HostFacts } from './cluster.ts';
+import type { AffinityConstraint } from './problem.ts';
+
+export interface NamedAffinity {
+  readonly tie: VmTie;
+  readonly affinity: AffinityConstraint;
+}
+
+/**
+ * Combines the VMs' affinity rules. VMs that name the same rule type, affinity group and zone share
+ * one combined rule. If they give different counts, the strictest applies.
+ */
+export function combineAffinityRules(
+  places: readonly { readonly rules: VmRules }[],
+  hosts: readonly HostFacts[],
+): readonly NamedAffinity[] {
+  const groups = new Map<string, { tie: VmTie; readonly members: number[] }>();
+  for (const [at, { rules }] of places.entries()) {
+    for (const tie of rules.ties) {
+      const key = JSON.stringify([tie.type, tie.group, tie.zone]);
+      const group = groups.get(key) ?? { tie, members: [] };
+      if (group.members.at(-1) !== at) group.members.push(at);
+      const isStricter =
+        tie.type === 'apart' ? tie.count < group.tie.count : tie.count > group.tie.count;
+      if (isStricter) group.tie = tie;
+      groups.set(key, group);
+    }
+  }
+  return [...groups.values()].map(({ tie, members }) => {
+    const zones = zonesOf(tie.zone, hosts);
+    const { type, count } = tie;
+    if (type === 'together') return { tie, affinity: { type, members, zones } };
+    if (type === 'apart') return { tie, affinity: { type, members, zones, most: count } };
+    return { tie, affinity: { type, members, zones, least: count } };
+  });
+}
+
+/**
+ * Numbers each host's zone by its value of the label `zone`, such as its rack. Hosts without that
+ * label could be anywhere, so together they count as one zone.
+ */
+function zonesOf(zone: string, hosts: readonly HostFacts[]): Int32Array {
+  if (zone === 'host') return Int32Array.from(hosts.keys());
+  const names = [...new Set(hosts.map(({ labels }) => labels[zone]))];
+  return Int32Array.from(hosts, ({ labels }) => names.indexOf(labels[zone]));
+}
+
+export function describeAffinityRule({ type, group, zone, count }: VmTie): string {
+  if (type === 'apart') return `at most ${count} of "${group}" may share a ${zone}`;
+  if (type === 'together') return `all of "${group}" must share a ${zone}`;
+  return `"${group}" must be spread over ${count} values of ${zone}`;
+}
+
+/** Formats an affinity rule in the syntax of `dwcp vm set`. */
+export function formatAffinityRule({ type, group, zone, count }: VmTie): string {
+  return `${type} ${group}@${zone}${type === 'together' ? '' : `=${count}`}`;
+}

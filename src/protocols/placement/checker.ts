@@ -1,0 +1,289 @@
+/**
+ * Checks placements of a real cluster against the rules. It wraps the numeric `Evaluator`: maps
+ * names to indices, and explains each refusal in a sentence.
+ */
+import {
+  type HostRefusal,
+  NO_RULES,
+  type PlanGoal,
+  type VmRules,
+  type VmTie,
+} from '../../ports/placement.ts';
+import { assert } from '../../util/assert.ts';
+import { formatBytes } from '../../util/units.ts';
+import { combineAffinityRules, describeAffinityRule, formatAffinityRule } from './affinity.ts';
+import type { Cluster, HostFacts, RunningPlan, VmFacts } from './cluster.ts';
+import { Evaluator, type Violation } from './evaluator.ts';
+import { hostRefusals } from './host-rules.ts';
+import type { ProblemVm } from './problem.ts';
+import { hostUncoveredByMigration, type ReserveParameters } from './reserve.ts';
+
+/** Memory use above this share of a host's capacity counts as overload. */
+const SAFE_MEMORY_FRACTION = 0.8;
+/** Migrating this many MiB costs as much as one MiB of overload on a host. */
+const MIGRATED_MIB_PER_OVERLOAD_MIB = 10;
+const MIB = 2 ** 20;
+/** The position of the CPU count in arrays of resources. Memory is at position 0. */
+const CPU_RESOURCE_INDEX = 1;
+
+interface PlacedVm {
+  readonly vm: VmFacts;
+  readonly rules: VmRules;
+  readonly host: number;
+}
+
+export interface PlacementCheckerOptions {
+  /** The share of a host's memory above which it counts as overloaded; default 0.8. */
+  readonly safeShare?: number;
+  /** The plan being checked. Hosts that other plans are evacuating accept no VMs. */
+  readonly planId?: string;
+  readonly goal?: PlanGoal;
+}
+
+export class PlacementChecker {
+  readonly evaluator: Evaluator;
+  readonly #hosts: readonly HostFacts[];
+  readonly #placedVms: readonly PlacedVm[];
+  readonly #vmAt: ReadonlyMap<string, number>;
+  readonly #affinityRules: readonly VmTie[];
+  /** The reason why a host takes no VM at all, by host. */
+  readonly #closedHosts = new Map<string, HostRefusal>();
+  readonly #reserve: ReserveParameters;
+  /** Caches the set of suitable hosts, so that VMs with the same requirements share it. */
+  readonly #masks = new Map<string, Uint8Array>();
+
+  constructor(
+    cluster: Cluster,
+    { safeShare = SAFE_MEMORY_FRACTION, planId = '', goal }: PlacementCheckerOptions = {},
+  ) {
+    const { hosts, rules } = cluster;
+    this.#hosts = hosts;
+    for (const host of cluster.quarantined ?? []) {
+      this.#closedHosts.set(host, {
+        host,
+        rule: 'quarantine',
+        reason: 'the host is in quarantine',
+      });
+    }
+    const leaving = leavingHosts(hosts, planId, goal);
+    for (const [host, plan] of leaving) {
+      this.#closedHosts.set(host, { host, rule: 'leaving', reason: `${plan} evacuates the host` });
+    }
+    for (const host of cluster.drained ?? []) {
+      // This lets a dry run show the plan before the host is opened. A running plan has an id.
+      if (goal?.type === 'restore' && planId === '') continue;
+      const reason = `the host is drained until: dwcp host restore ${host}`;
+      this.#closedHosts.set(host, { host, rule: 'leaving', name: 'host drain', reason });
+    }
+    for (const host of cluster.shuttingDown ?? []) {
+      const reason = 'the host is shutting down';
+      this.#closedHosts.set(host, { host, rule: 'leaving', name: 'host shutdown', reason });
+    }
+    this.#placedVms = hosts.flatMap(({ vms }, host) =>
+      vms.map((vm) => ({ vm, host, rules: rules.get(vm.name) ?? NO_RULES })),
+    );
+    this.#vmAt = new Map(this.#placedVms.map(({ vm }, at) => [vm.name, at]));
+    const affinities = combineAffinityRules(this.#placedVms, hosts);
+    this.#affinityRules = affinities.map(({ tie }) => tie);
+    const suitable = this.#placedVms.map((place) => this.#suitableHostMask(place));
+    const isProtected = (host: number): boolean =>
+      this.#host(host).reserve && !leaving.has(this.hostName(host));
+    this.#reserve = {
+      protectedHosts: goal?.usesReserve === true ? [] : [...hosts.keys()].filter(isProtected),
+      mayRestart: (vm, host) => suitable[vm]?.[host] === 1 && !this.isClosed(host),
+    };
+    this.evaluator = new Evaluator({
+      resources: [
+        { isTransient: true, loadWeight: 1 / MIB },
+        { isTransient: false, loadWeight: 0 },
+      ],
+      hosts: hosts.map(({ memoryBytes, cpus }) => {
+        const capacity = [memoryBytes, cpus || Number.MAX_SAFE_INTEGER];
+        return { capacity, safety: [memoryBytes * safeShare, 0] };
+      }),
+      vms: this.#placedVms.map((place) => this.#problemVm(place)),
+      affinities: affinities.map(({ affinity }) => affinity),
+      balances: [],
+      migrationCosts: {
+        perVm: 1 / MIB / MIGRATED_MIB_PER_OVERLOAD_MIB,
+        perService: 0,
+        between: null,
+      },
+    });
+  }
+
+  /** The VM's index; undefined if no host that answered has the VM. */
+  vm(name: string): number | undefined {
+    return this.#vmAt.get(name);
+  }
+
+  facts(vm: number): VmFacts {
+    return this.#placedVm(vm).vm;
+  }
+
+  host(name: string): number | undefined {
+    const at = this.#hosts.findIndex((host) => host.name === name);
+    return at < 0 ? undefined : at;
+  }
+
+  hostName(host: number): string {
+    return this.#host(host).name;
+  }
+
+  isClosed(host: number): boolean {
+    return this.#closedHosts.has(this.hostName(host));
+  }
+
+  /** The operator-defined rules that `vm` violates on its current host. */
+  violations(vm: number): readonly HostRefusal[] {
+    const host = this.evaluator.hostOf(vm);
+    const affinities = this.evaluator
+      .affinityViolations(vm)
+      .flatMap((violation) => this.#explain(violation, vm, host));
+    const own = mismatches(this.#placedVm(vm), this.#host(host));
+    return [...own.filter(({ rule }) => rule !== 'machine'), ...affinities];
+  }
+
+  /**
+   * The reasons why `vm` may not migrate to `host`; empty if it may. `targets` gives the planned
+   * destinations of other VMs, so that an affinity group may be split while its members migrate one
+   * by one.
+   */
+  refusals(
+    vm: number,
+    host: number,
+    targets: ReadonlyMap<number, number> = new Map(),
+  ): readonly HostRefusal[] {
+    const { name } = this.#host(host);
+    const hostRefusal = this.#closedHosts.get(name);
+    const breaches = this.evaluator.violationsOn(vm, host);
+    const unfixedBreaches = breaches.filter(
+      (violation) => !this.#isFixed(violation, host, targets),
+    );
+    const refusals = [
+      ...(hostRefusal === undefined ? [] : [hostRefusal]),
+      ...unfixedBreaches.flatMap((violation) => this.#explain(violation, vm, host)),
+    ];
+    // The failover capacity check is by far the most expensive, so it runs last.
+    if (refusals.length > 0) return refusals;
+    const lost = hostUncoveredByMigration(this.evaluator, this.#reserve, { vm, host });
+    if (lost === undefined) return [];
+    const reason = `if "${this.hostName(lost)}" then failed, its VMs would not fit on the other hosts`;
+    return [{ host: name, rule: 'reserve', reason }];
+  }
+
+  #isFixed(violation: Violation, host: number, targets: ReadonlyMap<number, number>): boolean {
+    if (violation.type !== 'together') return false;
+    const affinity = this.evaluator.problem.affinities[violation.affinity];
+    assert(affinity !== undefined, 'a breach names its tie');
+    const { members, zones } = affinity;
+    return members.every(
+      (vm) => zones[targets.get(vm) ?? this.evaluator.hostOf(vm)] === zones[host],
+    );
+  }
+
+  #explain(violation: Violation, vm: number, host: number): readonly HostRefusal[] {
+    const place = this.#placedVm(vm);
+    const { name } = this.#host(host);
+    if (violation.type === 'allowed') return hostRefusals(place.vm, place.rules, this.#host(host));
+    if (violation.type === 'room') {
+      const free = Math.max(0, this.evaluator.loads.freeCapacity(host, violation.resource));
+      if (violation.resource === CPU_RESOURCE_INDEX) {
+        const reason = `the VM has ${place.vm.cpus} CPUs, and ${free} are free`;
+        return [{ host: name, rule: 'cpu', reason }];
+      }
+      const reason = `the VM needs ${formatBytes(place.vm.memoryBytes)}, and ${formatBytes(free)} are free`;
+      return [{ host: name, rule: 'room', reason }];
+    }
+    const affinity = this.#affinityRules[violation.affinity];
+    assert(
+      affinity !== undefined && violation.type !== 'near',
+      'every tie comes from an affinity rule of an operator',
+    );
+    return [
+      {
+        host: name,
+        rule: violation.type,
+        name: formatAffinityRule(affinity),
+        reason: describeAffinityRule(affinity),
+      },
+    ];
+  }
+
+  #problemVm(place: PlacedVm): ProblemVm {
+    const { vm, rules, host } = place;
+    const isStuck = vm.held !== null || rules.isPinned;
+    const allowed = isStuck
+      ? this.#mask(host, (each) => each === this.#host(host))
+      : this.#unrefusedHostMask(place);
+    return {
+      host,
+      needs: [vm.memoryBytes, vm.cpus],
+      moveCost: vm.memoryBytes,
+      allowed,
+      service: 0,
+    };
+  }
+
+  #unrefusedHostMask(place: PlacedVm): Uint8Array {
+    const { refusedBy } = place.vm;
+    const suitable = this.#suitableHostMask(place);
+    if (refusedBy === undefined) return suitable;
+    return suitable.map((isSuitable, host) =>
+      refusedBy.has(this.hostName(host)) ? 0 : isSuitable,
+    );
+  }
+
+  #suitableHostMask(place: PlacedVm): Uint8Array {
+    const requirements = [place.vm.machine, place.vm.cpu, place.rules.requires, place.rules.near];
+    return this.#mask(requirements, (host) => mismatches(place, host).length === 0);
+  }
+
+  #mask(requirements: unknown, isAllowed: (host: HostFacts) => boolean): Uint8Array {
+    const key = JSON.stringify(requirements);
+    const mask =
+      this.#masks.get(key) ?? Uint8Array.from(this.#hosts, (host) => Number(isAllowed(host)));
+    this.#masks.set(key, mask);
+    return mask;
+  }
+
+  #placedVm(vm: number): PlacedVm {
+    const place = this.#placedVms[vm];
+    assert(place !== undefined, 'the VM index is in range');
+    return place;
+  }
+
+  #host(host: number): HostFacts {
+    const facts = this.#hosts[host];
+    assert(facts !== undefined, 'the host index is in range');
+    return facts;
+  }
+}
+
+/** Why a host does not suit a VM, whether or not the VM may move now. */
+function mismatches({ vm, rules }: PlacedVm, host: HostFacts): readonly HostRefusal[] {
+  return hostRefusals(
+    { ...vm, held: null, refusedBy: undefined },
+    { ...rules, isPinned: false },
+    host,
+  );
+}
+
+/**
+ * Maps each host that is being evacuated to the plan that does so. If two concurrent plans each
+ * move VMs onto the host that the other evacuates, the plan with the lower id wins.
+ */
+function leavingHosts(
+  hosts: readonly HostFacts[],
+  planId: string,
+  goal: PlanGoal | undefined,
+): ReadonlyMap<string, string> {
+  const own = goal?.type === 'evacuate' ? goal.subject : null;
+  const yields = ({ id, into }: RunningPlan): boolean =>
+    planId !== '' && id > planId && own !== null && into.includes(own);
+  const plans = hosts.flatMap(({ plans }) => plans).filter((plan) => !yields(plan));
+  const leaving = new Map<string, string>(
+    plans.flatMap(({ id, leaving }) => leaving.map((host) => [host, `plan ${id}`])),
+  );
+  return own === null ? leaving : leaving.set(own, 'this plan');
+}

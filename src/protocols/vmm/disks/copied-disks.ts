@@ -1,0 +1,50 @@
+/** Limits and helpers for the disks that a migration copies. */
+import type { DiskDescription } from '../../../ports/hypervisor.ts';
+import type { Lane } from '../../../ports/vmm/disk-host.ts';
+import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { formatBytes } from '../../../util/units.ts';
+import { diskTransferId } from '../../migration/page-space.ts';
+
+export const BLOCK_BYTES = 4096;
+export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
+/** The largest disk that can be copied, 16 TiB. Block numbers have 32 bits on the wire. */
+export const DISK_BYTES_MAX: number = 2 ** 32 * BLOCK_BYTES;
+/** The feature in a link's hello. A host without it takes disks of up to 8 TiB. */
+export const LARGE_DISKS = 'large-disks';
+const OLDER_DISK_BYTES_MAX = 2 ** 31 * BLOCK_BYTES;
+export const BASES_MAX = 8;
+
+/** An older destination would refuse such a disk too, but without saying why. */
+export function checkDiskSizesForPeer(
+  to: string,
+  features: readonly string[] | null,
+  disks: readonly DiskDescription[],
+): void {
+  if (features === null || features.includes(LARGE_DISKS)) return;
+  const disk = disks.find(({ sizeBytes }) => sizeBytes > OLDER_DISK_BYTES_MAX);
+  if (disk === undefined) return;
+  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(OLDER_DISK_BYTES_MAX)}, the limit of the older release on ${to}`;
+  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
+    hint: `Upgrade dwcp on ${to}. If both hosts can access this disk, pass --disk ${disk.name}=shared.`,
+  });
+}
+
+export function isReadOnly({ likeness }: CopiedDisk): boolean {
+  return likeness !== null;
+}
+
+export function pagesOf({ sizeBytes }: DiskDescription): number {
+  return Math.ceil(sizeBytes / BLOCK_BYTES);
+}
+
+/**
+ * The transfer id and parameters for the disk at `index`. The index after the last disk is used for
+ * the signal that tells the destination to start hashing its existing images.
+ */
+export function laneOf(
+  { link, transferId, epoch, digestKey, profile = 'v3' }: Lane,
+  index: number,
+): Lane {
+  return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
+}

@@ -1,0 +1,272 @@
+/**
+ * Fencing: this host runs the fencing command itself to prove that a VM's owner is off. It never
+ * relies on another host's report that the owner is dead.
+ */
+
+import type { VmOwnership } from '../../ports/ownership/types.ts';
+import type { Fencing } from '../../ports/vms.ts';
+import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { Phases, type Transitions } from '../phases.ts';
+import type { FenceProof, HostKnowledge } from './procedure.ts';
+
+/**
+ * `prove` asks for proof that a VM's owner is powered off, and `asker` identifies the caller to
+ * answer. `look` only updates the list of dead hosts.
+ */
+export type HostFencerInput<Asker> = { readonly nowUs: number } & (
+  | { readonly type: 'look' }
+  | { readonly type: 'prove'; readonly vm: string; readonly asker: Asker }
+  | { readonly type: 'commandEnded'; readonly run: number; readonly outcome: Outcome<void> }
+);
+
+export type HostFencerEffect<Asker> =
+  /**
+   * Runs the operator's fencing command to power `host` off. The result comes back as
+   * `commandEnded`.
+   */
+  | { readonly type: 'runCommand'; readonly run: number; readonly host: string }
+  | { readonly type: 'killCommand'; readonly run: number }
+  | { readonly type: 'answer'; readonly asker: Asker; readonly outcome: Outcome<FenceProof> };
+
+type Phase = 'dead' | 'fencing' | 'fenced' | 'returned';
+
+const TRANSITIONS: Transitions<Phase> = {
+  dead: ['fencing', 'returned'],
+  fencing: ['fenced', 'dead', 'returned'],
+  fenced: ['dead', 'returned'],
+  returned: [],
+};
+
+interface FenceRequest<Asker> {
+  readonly vm: string;
+  readonly asker: Asker;
+}
+
+interface DeadHost<Asker> {
+  readonly host: string;
+  readonly phases: Phases<Phase>;
+  /**
+   * The dead host's count of agent starts. If it changes, the agent has restarted, and the host no
+   * longer counts as dead.
+   */
+  readonly bootCount: number | undefined;
+  dueUs: number;
+  /** Why the last command failed. */
+  failure?: string | undefined;
+  /** The sequence number of the last fencing command run for this host; 0 before the first. */
+  run: number;
+  /**
+   * The VMs that the host owned when its fencing command started. The command's success proves
+   * nothing about VMs that the host acquired later.
+   */
+  vms: readonly VmOwnership[];
+  /** The callers waiting for the running fencing command to end. Empty if none is running. */
+  readonly waiting: FenceRequest<Asker>[];
+}
+
+type Effects<Asker> = readonly HostFencerEffect<Asker>[];
+
+/**
+ * How much longer a host that announced its shutdown is spared. The record's age travels with it,
+ * so a new leader or a restarted agent comes to the same deadline.
+ */
+export function shutdownWaitMs(
+  record: ReturnType<HostKnowledge['recordOf']>,
+  limitMs: number,
+): number {
+  if (record?.shutdown === undefined || record.shutdown === 'poweringOff') return 0;
+  return Math.max(0, limitMs - record.ageMs);
+}
+
+/** The code of a refusal because this host's command failed. Another host's may still work. */
+export const COMMAND_FAILED = 'ERR_DWCP_FENCING';
+/** The code of a refusal by a host that has no means of fencing at all. */
+export const NO_COMMAND = 'ERR_DWCP_UNSUPPORTED';
+
+export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
+  return command.length > 0 || Object.keys(hosts).length > 0;
+}
+
+export class HostFencer<Asker> {
+  readonly #knowledge: HostKnowledge;
+  readonly #settings: Required<Fencing>;
+  readonly #deadHosts = new Map<string, DeadHost<Asker>>();
+  #nowUs = 0;
+  #runs = 0;
+
+  constructor(knowledge: HostKnowledge, settings: Required<Fencing>) {
+    this.#knowledge = knowledge;
+    this.#settings = settings;
+  }
+
+  /**
+   * The hosts that have been dead long enough to be fenced (powered off): `fencing.afterMs` since
+   * this host first saw them dead. A host stays due after a failed command, because a peer's may work.
+   */
+  get hostsDueForFencing(): readonly string[] {
+    const deaths = [...this.#deadHosts.values()].filter(({ host }) => !this.#isAwaited(host));
+    return deaths
+      .filter(({ dueUs, failure }) => dueUs <= this.#nowUs || failure !== undefined)
+      .map(({ host }) => host);
+  }
+
+  step(input: HostFencerInput<Asker>): Effects<Asker> {
+    this.#nowUs = input.nowUs;
+    const pollEffects = this.#poll();
+    if (input.type === 'look') return pollEffects;
+    if (input.type === 'prove') return [...pollEffects, ...this.#onFenceRequest(input)];
+    return [...pollEffects, ...this.#onCommandEnded(input.run, input.outcome)];
+  }
+
+  #poll(): Effects<Asker> {
+    const { log, group, deadHosts } = this.#knowledge;
+    // Treat no host as dead in these cases: no fencing command is configured; there is no leader,
+    // so this host may be the one that is cut off; or this host's state differs from the quorum's,
+    // so it cannot tell who owns which VM.
+    const { leader, cluster } = group();
+    const isBlind = !hasFencing(this.#settings) || leader === null || cluster?.isOutvoted;
+    const dead = isBlind ? [] : deadHosts();
+    const effects = [...this.#deadHosts.values()]
+      .filter(
+        ({ host, bootCount }) =>
+          !dead.includes(host) || log().bootOf(host)?.bootCount !== bootCount,
+      )
+      .flatMap((deadHost) => this.#onHostReturned(deadHost));
+    for (const host of dead) if (!this.#deadHosts.has(host)) this.#onHostDied(host);
+    return effects;
+  }
+
+  #onHostDied(host: string): void {
+    this.#deadHosts.set(host, {
+      host,
+      phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
+      bootCount: this.#knowledge.log().bootOf(host)?.bootCount,
+      dueUs: this.#nextAttemptUs(),
+      run: 0,
+      vms: [],
+      waiting: [],
+    });
+  }
+
+  #onHostReturned(deadHost: DeadHost<Asker>): Effects<Asker> {
+    const { host, run, waiting, phases } = deadHost;
+    const wasFencing = phases.is('fencing');
+    phases.enter('returned');
+    this.#deadHosts.delete(host);
+    const answers = waiting.map((each) => this.#refuse(each, host, 'that host came back'));
+    // The host is alive again, so kill a running fencing command. It would power off a healthy host
+    // together with its VMs.
+    return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
+  }
+
+  #onFenceRequest(request: FenceRequest<Asker>): Effects<Asker> {
+    const log = this.#knowledge.log();
+    const owner = log.get(request.vm)?.owner ?? '';
+    if (!hasFencing(this.#settings)) {
+      return [this.#refuse(request, owner, 'fencing.command is not set', NO_COMMAND)];
+    }
+    const deadHost = this.#deadHosts.get(owner);
+    if (deadHost?.failure !== undefined && this.#nowUs < deadHost.dueUs) {
+      return [this.#refuse(request, owner, deadHost.failure, COMMAND_FAILED)];
+    }
+    if (deadHost === undefined || this.#nowUs < deadHost.dueUs) {
+      return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
+    }
+    if (deadHost.phases.is('fenced')) return this.#answer(deadHost, [request]);
+    if (deadHost.phases.is('dead') && this.#isAwaited(owner)) {
+      return [
+        this.#refuse(
+          request,
+          owner,
+          'it announced a shutdown, and fencing.shutdownMs has not passed',
+        ),
+      ];
+    }
+    if (deadHost.phases.is('dead') && this.#knowledge.recordOf(owner)?.hasExpiringCredentials) {
+      return [
+        { type: 'answer', asker: request.asker, outcome: failed(hostMayBeHealthyError(owner)) },
+      ];
+    }
+    if (this.#settings.command.length === 0 && !Object.hasOwn(this.#settings.hosts, owner)) {
+      return [this.#refuse(request, owner, 'fencing.hosts does not list it', COMMAND_FAILED)];
+    }
+    deadHost.waiting.push(request);
+    if (deadHost.phases.is('fencing')) return [];
+    deadHost.phases.enter('fencing');
+    this.#runs += 1;
+    deadHost.run = this.#runs;
+    deadHost.vms = log.vmsOnHost(owner).filter((entry) => entry.owner === owner);
+    return [{ type: 'runCommand', run: deadHost.run, host: owner }];
+  }
+
+  #onCommandEnded(run: number, outcome: Outcome<void>): Effects<Asker> {
+    const deadHost = [...this.#deadHosts.values()].find((each) => each.run === run);
+    // The host came back while the command ran.
+    if (deadHost === undefined) return [];
+    const waiting = deadHost.waiting.splice(0);
+    deadHost.failure = outcome.ok ? undefined : outcome.error.message;
+    if (!outcome.ok) {
+      this.#retryLater(deadHost);
+      return waiting.map((each) =>
+        this.#refuse(each, deadHost.host, outcome.error.message, COMMAND_FAILED),
+      );
+    }
+    deadHost.phases.enter('fenced');
+    return this.#answer(deadHost, waiting);
+  }
+
+  #answer(deadHost: DeadHost<Asker>, requests: readonly FenceRequest<Asker>[]): Effects<Asker> {
+    const { host: owner, bootCount, vms } = deadHost;
+    return requests.map((request) => {
+      const { vm, asker } = request;
+      const epoch = vms.find((entry) => entry.vm === vm)?.epoch;
+      if (epoch !== undefined) {
+        return { type: 'answer', asker, outcome: succeeded({ owner, epoch, bootCount }) };
+      }
+      if (deadHost.phases.is('fenced')) this.#retryLater(deadHost);
+      return this.#refuse(
+        request,
+        owner,
+        `"${vm}" arrived there after the fencing command started`,
+      );
+    });
+  }
+
+  #retryLater(deadHost: DeadHost<Asker>): void {
+    deadHost.phases.enter('dead');
+    deadHost.dueUs = this.#nextAttemptUs();
+  }
+
+  #isAwaited(host: string): boolean {
+    return shutdownWaitMs(this.#knowledge.recordOf(host), this.#settings.shutdownMs) > 0;
+  }
+
+  #nextAttemptUs(): number {
+    return this.#nowUs + this.#settings.afterMs * 1000;
+  }
+
+  #refuse(
+    { asker }: FenceRequest<Asker>,
+    owner: string,
+    why: string,
+    code: ErrorCode = 'ERR_DWCP_NOT_OWNER',
+  ): HostFencerEffect<Asker> {
+    const what = `"${this.#knowledge.self}" has not fenced (powered off) "${owner}", so its VMs cannot fail over yet: ${why}`;
+    return {
+      type: 'answer',
+      asker,
+      outcome: failed(
+        new DwcpError(code, what, {
+          hint: `Failover is retried automatically. If it keeps failing, check the fencing settings of ${this.#knowledge.self}.`,
+        }),
+      ),
+    };
+  }
+}
+
+function hostMayBeHealthyError(host: string): DwcpError {
+  const what = `"${host}" is not fenced: its certificate or CRL was expiring, so it may still run its VMs`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: `Renew them on ${host}. If it is really off, see: dwcp host claim --help`,
+  });
+}

@@ -1,0 +1,168 @@
+/**
+ * Stores one named byte array that hosts share: a file for each chunk, named by its hash, and a
+ * manifest that lists the chunks of the last complete version. Readers see a new version only when
+ * its manifest is renamed into place.
+ */
+import { readdir, readFile, rename, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { areChunks, pack, paddedBytes, readVerifiedChunk, unpack, withFile } from './chunk-file.ts';
+
+const MANIFEST = 'manifest.json';
+/**
+ * How many chunk files are processed concurrently. libuv has four threads, and one must stay free
+ * for the replicated log's disk writes.
+ */
+const CONCURRENT_FILES_MAX = 3;
+
+export class StateDirectory {
+  readonly path: string;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  /** The chunks of the last complete version, or null if there is none. */
+  async chunks(): Promise<readonly StateChunk[] | null> {
+    const text = await readFile(join(this.path, MANIFEST), 'utf8').catch(ifMissing(null));
+    if (text === null) return null;
+    try {
+      const chunks: unknown = JSON.parse(text);
+      if (areChunks(chunks)) return chunks;
+    } catch {
+      // Invalid JSON is reported as damage below.
+    }
+    throw this.#damagedStateError(MANIFEST);
+  }
+
+  /** Removes the leftovers of earlier attempts, and resolves with the hashes of the chunks already stored. */
+  async begin(chunks: readonly StateChunk[]): Promise<readonly string[]> {
+    const whole = await this.chunks().catch(() => null);
+    const names = await this.#keepOnly([...(whole ?? []), ...chunks]);
+    const presentChunks = chunks.filter(({ hash }) => names.has(hash));
+    return (
+      await mapConcurrently(presentChunks, async (chunk) =>
+        (await this.#readStoredChunk(chunk)) ? [chunk.hash] : [],
+      )
+    ).flat();
+  }
+
+  async commit(chunks: readonly StateChunk[]): Promise<void> {
+    const names = new Set(await readdir(this.path));
+    const lost = chunks.find(({ hash }) => !names.has(hash));
+    if (lost !== undefined) throw this.#damagedStateError(lost.hash);
+    const text = Buffer.from(JSON.stringify(chunks));
+    await syncDirectory(this.path);
+    await this.#replace(MANIFEST, `${MANIFEST}.new`, text, text.length);
+    await Promise.all(
+      [this.path, dirname(this.path), dirname(dirname(this.path))].map(syncDirectory),
+    );
+    await this.#keepOnly(chunks);
+  }
+
+  async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
+    const { chunkBytes } = STATE_LIMITS;
+    const offsets = Array.from(
+      { length: Math.ceil(bytes.length / chunkBytes) },
+      (_, at) => at * chunkBytes,
+    );
+    const chunks = await mapConcurrently(offsets, async (offset) => {
+      const { chunk, stored } = await pack(bytes.subarray(offset, offset + chunkBytes));
+      if (await this.#readStoredChunk(chunk)) return chunk;
+      await this.#replace(chunk.hash, `${offset}.new`, stored, paddedBytes(chunk));
+      return chunk;
+    });
+    await this.commit(chunks);
+    return chunks;
+  }
+
+  async read(): Promise<Uint8Array | null> {
+    const chunks = await this.chunks();
+    if (chunks === null) return null;
+    let sizeBytes = 0;
+    const places = chunks.map((chunk) => {
+      sizeBytes += chunk.sizeBytes;
+      return { chunk, offset: sizeBytes - chunk.sizeBytes };
+    });
+    const whole = Buffer.alloc(sizeBytes);
+    // Each chunk is copied as it comes, because one copy of all would hold up the event loop.
+    await mapConcurrently(places, async ({ chunk, offset }) => {
+      const stored = await this.#readStoredChunk(chunk);
+      const bytes = stored && (await unpack(chunk, stored));
+      if (bytes === null) throw this.#damagedStateError(chunk.hash);
+      whole.set(bytes, offset);
+    });
+    return whole;
+  }
+
+  #readStoredChunk(chunk: StateChunk): Promise<Buffer | null> {
+    return withFile(join(this.path, chunk.hash), 'r', (file) =>
+      readVerifiedChunk(file, chunk),
+    ).catch(ifMissing(null));
+  }
+
+  async #replace(name: string, draft: string, bytes: Uint8Array, fileBytes: number): Promise<void> {
+    await withFile(join(this.path, draft), 'w', async (file) => {
+      await file.writeFile(bytes);
+      if (fileBytes > bytes.length) await file.truncate(fileBytes);
+      await file.datasync();
+    });
+    await rename(join(this.path, draft), join(this.path, name));
+  }
+
+  /**
+   * Deletes all files but the manifest and these chunks. Resolves with the names of the remaining
+   * files.
+   */
+  async #keepOnly(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
+    const namesToKeep = new Set([MANIFEST, ...chunks.map(({ hash }) => hash)]);
+    const names = await readdir(this.path);
+    await mapConcurrently(
+      names.filter((name) => !namesToKeep.has(name)),
+      (name) => rm(join(this.path, name), { force: true }),
+    );
+    return new Set(names.filter((name) => namesToKeep.has(name)));
+  }
+
+  #damagedStateError(name: string): DwcpError {
+    const hint =
+      'Publish the data again on the host that it came from: only the damaged parts are sent.';
+    return new DwcpError(
+      'ERR_DWCP_CORRUPT',
+      `cannot read this host's copy of data that another host published: the file ${join(this.path, name)} is damaged or missing`,
+      {
+        hint,
+      },
+    );
+  }
+}
+
+export function ifMissing<T>(instead: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (error.code !== 'ENOENT') throw error;
+    return instead;
+  };
+}
+
+function syncDirectory(path: string): Promise<void> {
+  return withFile(path, 'r', (directory) => directory.sync());
+}
+
+/**
+ * Maps the items with bounded concurrency, keeping their order. It rejects only after all work has
+ * stopped.
+ */
+async function mapConcurrently<T, R>(
+  items: readonly T[],
+  work: (item: T) => Promise<R>,
+): Promise<R[]> {
+  const answers: R[] = [];
+  const remainingItems = items.entries();
+  const workers = Array.from({ length: CONCURRENT_FILES_MAX }, async () => {
+    for (const [at, item] of remainingItems) answers[at] = await work(item);
+  });
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+  return answers;
+}
