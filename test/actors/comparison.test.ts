@@ -75,7 +75,7 @@ test("running a plan fails if a migrated VM's memory differs from the source", a
     completion: (end: (typeof ends)[0]) => ends.push(end),
     effect: () => {},
   } as never;
-  migrations.step({ type: 'order', move: migration, planner: 'a' } as never, context);
+  migrations.step({ type: 'order', migration, planner: 'a' } as never, context);
   const ended = ends[0]?.({ ok: true, value: { ...RECEIPT, differentPages: 1 } });
   const report = migrations.step(ended ?? assert.fail(), context);
   run.step({ type: 'report', vm: 'v1', report });

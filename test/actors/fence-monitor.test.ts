@@ -15,7 +15,7 @@ test('a fence agent that hangs is killed and logged once, and the warning clears
     return () => done(failed(new DwcpError('ERR_DWCP_TIMEOUT', 'killed')));
   };
   const dependencies = {
-    known: { self: 'a' },
+    knowledge: { self: 'a' },
     settings: { hosts: { a: {}, b: {}, c: {} }, monitorMs: 10_000, timeoutMs: 1_000 },
     view: { fenceWarnings },
     warn: (fields: unknown) => logged.push(fields),

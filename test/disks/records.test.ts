@@ -6,7 +6,7 @@ import { markImagesCurrent } from '../../src/protocols/vmm/disks/records.ts';
 
 test('an image that its VM runs on is marked current, after an incoming migration or an aborted outgoing one', () => {
   const stored = ['arriving', 'left', 'here'].map((state) => ({ file: `/${state}`, state }));
-  const view = { records: { about: () => stored }, files: {} } as unknown as ImageView;
+  const view = { records: { recordsOfFiles: () => stored }, files: {} } as unknown as ImageView;
   const changes = markImagesCurrent('db', ['/arriving', '/left', '/here'], view);
   assert.deepEqual(
     changes.map((change) => 'record' in change && `${change.record.file} ${change.record.state}`),

@@ -87,7 +87,7 @@ function startCluster() {
     documents,
     upgrade,
     histories: { get: (vm: string) => histories.get(vm) ?? null },
-    charter: { era: { engine: 'raft' } },
+    eraVoting: { era: { engine: 'raft' } },
     list: () => running,
     get: (vm: string) => running.find((each) => each.vm === vm) ?? null,
   };

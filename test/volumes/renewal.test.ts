@@ -38,7 +38,7 @@ function runVm(t: TestContext, isShared: boolean) {
     documents,
     upgrade,
     histories: { get: () => ({ lastOwner: 'a', revision: 1 }) },
-    charter: { era: { engine: 'raft' } },
+    eraVoting: { era: { engine: 'raft' } },
   };
   const propose = (
     put: { key: string; text: string },

@@ -188,7 +188,7 @@ export const CLAIM_RULES: CoreRules = {
       history: fixture.log.histories.get(fixture.vm),
       options,
       mayResume: false,
-      hasNeverRunThere: false,
+      hasNeverRunAtDestination: false,
     };
     const asks = needsOperatorChoice(
       source as unknown as Parameters<typeof needsOperatorChoice>[0],

@@ -11,7 +11,7 @@ export function drawHosts(hosts, { node }) {
 
 /** Unhealthy hosts are listed first, because a large cluster fills several screens. */
 function drawMembers(members) {
-  const isWell = ({ health, record }) => health === 'alive' && !record?.isStale;
+  const isHealthy = ({ health, record }) => health === 'alive' && !record?.isStale;
   const health = (member) => {
     const words = [
       member.health,
@@ -20,13 +20,13 @@ function drawMembers(members) {
       member.isOlder && 'older release',
       member.record?.isStale && 'record stale',
     ];
-    return html`<span class=${isWell(member) ? 'good' : 'bad'}>${words.filter(Boolean).join(', ')}</span>`;
+    return html`<span class=${isHealthy(member) ? 'good' : 'bad'}>${words.filter(Boolean).join(', ')}</span>`;
   };
   const recorded = (fill) => (member) => (member.record === null ? '-' : fill(member.record));
   const room = ({ roomBytes, memoryBytes }) => `${bytes(roomBytes)} of ${bytes(memoryBytes)}`;
   const labels = (record) => Object.entries(record.labels).map((pair) => pair.join('='));
   return table(
-    members.toSorted((a, b) => isWell(a) - isWell(b)),
+    members.toSorted((a, b) => isHealthy(a) - isHealthy(b)),
     [
       ['Host', ({ host }) => html`<b>${host}</b>`],
       ['Health', health],
