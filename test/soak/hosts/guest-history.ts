@@ -16,7 +16,8 @@ interface Run {
 }
 
 export class GuestHistory {
-  boots = 0;
+  /** For each boot, the host on which the guest had last counted. */
+  readonly hostsBeforeBoots: (string | null)[] = [];
   highestTick = 0;
   /** The host that printed the highest tick. */
   host: string | null = null;
@@ -31,17 +32,21 @@ export class GuestHistory {
     this.#verdict = verdict;
   }
 
+  get boots(): number {
+    return this.hostsBeforeBoots.length;
+  }
+
   receive(host: string, line: string): void {
     const where = `${this.#vm} on ${host}`;
     if (line.includes('BAD page')) this.#verdict.fail('no corrupt memory', `${where}: BAD page`);
     else if (line.includes('BAD')) this.#verdict.fail('no lost write', `${where}: BAD block`);
     const [, word, hex = ''] = COUNT.exec(line) ?? [];
-    if (word === 'boot') this.#hearBoot(host, Number.parseInt(hex, 16));
-    if (word === 'tick') this.#hearTick(host, Number.parseInt(hex, 16));
+    if (word === 'boot') this.#recordBoot(host, Number.parseInt(hex, 16));
+    if (word === 'tick') this.#recordTick(host, Number.parseInt(hex, 16));
   }
 
-  #hearBoot(host: string, tick: number): void {
-    this.boots += 1;
+  #recordBoot(host: string, tick: number): void {
+    this.hostsBeforeBoots.push(this.host);
     if (tick >= this.highestTick) return;
     this.#verdict.fail(
       'no lost write',
@@ -56,7 +61,7 @@ export class GuestHistory {
    * A migration can split a line, and the parts of two lines can look like a tick. So a tick counts
    * only next to its successor or predecessor.
    */
-  #hearTick(host: string, tick: number): void {
+  #recordTick(host: string, tick: number): void {
     const run = this.#runs.get(host);
     if (run?.last !== tick - 1) {
       this.#runCount += 1;

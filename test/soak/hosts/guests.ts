@@ -18,8 +18,15 @@ export class Guests {
       hosts.map((host) => ({ vm, host, reader: new LogReader(() => serialFile(host, vm.name)) })),
     );
     this.#timer = setInterval(() => {
-      for (const { vm, host, reader } of ports)
-        for (const line of reader.lines()) this.of(vm).receive(host.name, line);
+      for (const { vm, host, reader } of ports) {
+        try {
+          for (const line of reader.lines()) this.of(vm).receive(host.name, line);
+        } catch (error) {
+          // An error in a timer would end the soak without its report and its logs.
+          const why = `cannot read the serial log of ${vm.name} on ${host.name}: ${error}`;
+          verdict.fail('no failed operation', why);
+        }
+      }
     }, READ_EVERY_MS);
   }
 

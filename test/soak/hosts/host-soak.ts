@@ -5,7 +5,8 @@ import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { Draw } from '../../integration/faults/draw.ts';
 import { until } from '../../util/until.ts';
 import { Guests } from './guests.ts';
-import { Operator, WITHIN_MS } from './operator.ts';
+import { isFrozen, Operator, WITHIN_MS } from './operator.ts';
+import { judgeRestarts, type SourceView, wasCommittedTo } from './restarts.ts';
 import { type Fault, HOSTS, othersThan, pick, type Step, TAKES_HOST_DOWN } from './schedule.ts';
 import { type Reading, readUsage } from './usage.ts';
 import type { Verdict } from './verdict.ts';
@@ -14,7 +15,14 @@ import { canFailOver, createVm, VMS, type Vm } from './vms.ts';
 const AGENT = /^\S*(?:node|dwcp) .*\bagent --config/;
 const LIBVIRTD = /^\S*\/libvirtd /;
 /** The guests check all their memory and all their blocks within this many ticks. */
-const TICKS_PER_LAP = 1024;
+const TICKS_PER_FULL_CHECK = 1024;
+
+interface StepResult {
+  /** How the step's migrations ended. */
+  readonly summary: string;
+  /** The VM whose migration was committed to the host that went down. */
+  readonly committed?: Vm | undefined;
+}
 
 export class HostSoak {
   readonly guests: Guests;
@@ -39,10 +47,10 @@ export class HostSoak {
     await this.operator.recover();
   }
 
-  /** Lets the guests check what the last step has left them. */
+  /** Waits until the guests have checked all their memory and blocks after the last step. */
   async finish(): Promise<void> {
     const tickOf = (vm: Vm): number => this.guests.of(vm).highestTick;
-    const wanted = VMS.map((vm) => ({ vm, tick: tickOf(vm) + TICKS_PER_LAP }));
+    const wanted = VMS.map((vm) => ({ vm, tick: tickOf(vm) + TICKS_PER_FULL_CHECK }));
     const isDone = (): boolean => wanted.every(({ vm, tick }) => tickOf(vm) >= tick);
     await until(isDone, 'the last checks of the guests', { withinMs: WITHIN_MS });
   }
@@ -52,54 +60,45 @@ export class HostSoak {
     return readUsage(pid, (path) => this.#lab.host(host).file(path));
   }
 
-  /** Resolves with what became of the step's migrations. */
+  /** Resolves with how the step's migrations ended. */
   async take(step: Step): Promise<string> {
-    const { action, host } = step;
-    const agents = HOSTS.map((name) => ({ name, pid: this.#agentPid(name) }));
-    const vms = VMS.map((vm) => ({ vm, boots: this.guests.of(vm).boots }));
-    const { story, exposed } = await this.#act(step);
-    if (this.#verdict.isFatal) return story;
+    const pids = new Map(HOSTS.map((host) => [host, this.#agentPid(host)]));
+    const before = VMS.map((vm) => ({ vm, boots: this.guests.of(vm).boots }));
+    const { summary, committed } = await this.#act(step);
+    if (this.#verdict.isFatal) return summary;
     await this.operator.recover();
-    this.operator.count(action);
+    this.operator.count(step.action);
 
-    const isDown = TAKES_HOST_DOWN.includes(action);
-    const blame = (what: string): void =>
-      this.#verdict.fail('no restart without a cause', `${what} in a ${action} of ${host}`);
-    for (const { name, pid } of agents) {
-      const hasCause = name === host && (isDown || action === 'agent kill');
-      if (!hasCause && this.#agentPid(name) !== pid) blame(`the agent of ${name} restarted`);
-    }
-    for (const { vm, boots } of vms) {
-      const more = this.guests.of(vm).boots - boots;
-      if (more > 0) this.operator.count('VM restarts', more);
-      if (more > (isDown && exposed.includes(vm) ? 1 : 0)) blame(`${vm.name} booted ${more} times`);
-    }
-    return story;
+    const agents = HOSTS.filter((host) => this.#agentPid(host) !== pids.get(host));
+    const vms = before.map(({ vm, boots }) => ({
+      name: vm.name,
+      lastHosts: this.guests.of(vm).hostsBeforeBoots.slice(boots),
+      wasCommitted: vm === committed,
+    }));
+    const reboots = vms.flatMap(({ lastHosts }) => lastHosts).length;
+    if (reboots > 0) this.operator.count('VM restarts', reboots);
+    judgeRestarts(step, { agents, vms }, this.#verdict);
+    return summary;
   }
 
-  /** `exposed` are the VMs that were on the step's host, or on their way there. */
-  async #act(step: Step): Promise<{ story: string; exposed: readonly Vm[] }> {
+  async #act(step: Step): Promise<StepResult> {
     const { action, host, peer } = step;
     const draw = new Draw(step.seed);
     if (action === 'drain') {
       await this.operator.drain(host, peer);
-      return { story: '', exposed: [] };
+      return { summary: '' };
     }
     if (action === 'migration' || action === 'concurrent migrations') {
       const vms = action === 'migration' ? [pick(draw, VMS)] : VMS;
-      const stories = await Promise.all(
+      const summaries = await Promise.all(
         vms.map((vm) => this.operator.migrate(vm, pick(draw, othersThan(this.guests.hostOf(vm))))),
       );
-      return { story: stories.join(', '), exposed: [] };
+      return { summary: summaries.join(', ') };
     }
-    return await this.#provoke(action, step, draw);
+    return await this.#runFault(action, step, draw);
   }
 
-  async #provoke(
-    fault: Fault,
-    step: Step,
-    draw: Draw,
-  ): Promise<{ story: string; exposed: readonly Vm[] }> {
+  async #runFault(fault: Fault, step: Step, draw: Draw): Promise<StepResult> {
     const { host, peer, role } = step;
     const [from, to] = role === 'source' ? [host, peer] : [peer, host];
     const migrant = role === null ? null : pick(draw, VMS);
@@ -109,20 +108,38 @@ export class HostSoak {
     if (fault.endsWith('failover')) await this.#place(pick(draw, candidates), host);
     const residents = VMS.filter((vm) => vm !== migrant && this.guests.hostOf(vm) === host);
     if (migrant === null) {
-      await this.#inject(fault, step, residents);
-      return { story: '', exposed: residents };
+      await this.#inject(fault, step);
+      await this.#awaitFailover(fault, host, residents);
+      return { summary: '' };
     }
     let ending: string | null = null;
-    void this.operator.migrate(migrant, to, true).then((story) => {
-      ending = story;
+    void this.operator.migrate(migrant, to, true).then((summary) => {
+      ending = summary;
     });
     await delay(step.share * this.operator.migrationMs(migrant));
     if (ending === null) this.operator.count('faults during a migration');
-    await this.#inject(fault, step, residents);
+    await this.#inject(fault, step);
+    const isDestinationDown = role === 'destination' && TAKES_HOST_DOWN.includes(fault);
+    // Ask before a failover or a restart can give the VM another owner.
+    const atOutage = isDestinationDown ? await this.#sourceView(from, migrant) : null;
+    await this.#awaitFailover(fault, host, residents);
     if (!this.#verdict.isFatal) await this.operator.recover();
     const isOver = (): string | null => ending ?? (this.#verdict.isFatal ? migrant.name : null);
-    const story = await until(isOver, 'the migration returns', { withinMs: WITHIN_MS });
-    return { story, exposed: [...residents, migrant] };
+    const summary = await until(isOver, 'the migration returns', { withinMs: WITHIN_MS });
+    if (atOutage === null || this.#verdict.isFatal) return { summary };
+    const isCommitted = wasCommittedTo(to, atOutage, await this.#sourceView(from, migrant));
+    return { summary, committed: isCommitted ? migrant : undefined };
+  }
+
+  async #sourceView(source: string, vm: Vm): Promise<SourceView> {
+    const client = this.#lab.client(source);
+    // In this order, because the frozen copy is destroyed only after the owner has changed.
+    const guests = await client.guests();
+    const { owners } = await client.status();
+    return {
+      isFrozen: guests.some((guest) => guest.name === vm.name && isFrozen(guest)),
+      ownership: owners.find((owner) => owner.vm === vm.name),
+    };
   }
 
   async #place(vm: Vm, host: string): Promise<void> {
@@ -132,7 +149,7 @@ export class HostSoak {
   }
 
   /** systemd restarts what is killed. A host that goes down is left off. */
-  async #inject(fault: Fault, step: Step, residents: readonly Vm[]): Promise<void> {
+  async #inject(fault: Fault, step: Step): Promise<void> {
     const lab = this.#lab;
     const host = lab.host(step.host);
     switch (fault) {
@@ -152,21 +169,20 @@ export class HostSoak {
       case 'reboot':
         return await host.shutDown('reboot');
       case 'power cut':
-        return await host.powerOff();
       case 'power cut until failover':
-        await host.powerOff();
-        return await this.#awaitFailover(host.name, residents);
+        return await host.powerOff();
       case 'partition until failover':
-        await lab.cut(host.name);
-        await this.#awaitFailover(host.name, residents);
-        return await lab.heal(host.name);
+        return await lab.cut(host.name);
     }
   }
 
-  async #awaitFailover(host: string, residents: readonly Vm[]): Promise<void> {
+  /** Ends a fault that lasts until the host's VMs have failed over. */
+  async #awaitFailover(fault: Fault, host: string, residents: readonly Vm[]): Promise<void> {
+    if (!fault.endsWith('failover')) return;
     const vms = residents.filter(canFailOver);
     await this.operator.awaitRunning(vms, host, this.#fenceAfterMs + WITHIN_MS);
     if (!this.#verdict.isFatal) this.operator.count('VMs failed over', vms.length);
+    if (fault === 'partition until failover') await this.#lab.heal(host);
   }
 
   #agentPid(host: string): number | undefined {

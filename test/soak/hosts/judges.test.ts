@@ -1,12 +1,23 @@
 /** Each judge of the soak of stock hosts fails on the bug that it should catch, and on nothing else. */
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import { until } from '../../util/until.ts';
+import { ownerProblems, qemuProblems } from './checks.ts';
 import { GuestHistory } from './guest-history.ts';
-import type { Guests } from './guests.ts';
+import { Guests } from './guests.ts';
 import { LogReader } from './log-reader.ts';
 import { Operator } from './operator.ts';
 import { type Step, sparedHost, stepsOf, TAKES_HOST_DOWN } from './schedule.ts';
@@ -78,12 +89,12 @@ test('a bad block or page that the guest reports fails the soak', () => {
 
 test('a VM that does not count, or counts on the host that it should leave, is left off', async () => {
   const failuresWith = async (
-    ticksPerLook: number,
+    ticksPerPoll: number,
     notOn?: string,
   ): Promise<readonly Criterion[]> => {
     let tick = 0;
     const of = (): { highestTick: number } => {
-      tick += ticksPerLook;
+      tick += ticksPerPoll;
       return { highestTick: tick };
     };
     const [guests, verdict] = [{ of, hostOf: () => 'a' } as unknown as Guests, new Verdict()];
@@ -106,6 +117,36 @@ test('no line is lost or repeated when a log is rotated', (t) => {
   writeFileSync(path, 'ur\n');
   assert.deepEqual(reader.lines(), ['three', 'four']);
   assert.deepEqual(reader.lines(), []);
+});
+
+test('a log that cannot be opened fails the soak, unless it does not exist', async (t) => {
+  const path = join(directoryFor(t), 'serial');
+  assert.deepEqual(new LogReader(() => path).lines(), []);
+  symlinkSync(path, path);
+  assert.throws(() => new LogReader(() => path).lines(), { code: 'ELOOP' });
+
+  const verdict = new Verdict();
+  const guests = new Guests([{ name: 'a', file: () => path } as unknown as LabHost], verdict);
+  t.after(() => guests.close());
+  await until(() => verdict.failed.length > 0, 'the soak fails');
+  assert.match(verdict.lines().join('\n'), /cannot read the serial log of web on a: .*ELOOP/);
+});
+
+test('a second QEMU on any host, or none at all, is a problem', () => {
+  assert.deepEqual(qemuProblems('web', ['a']), []);
+  assert.deepEqual(qemuProblems('web', ['a', 'b']), ['web has QEMUs on [a,b]']);
+  assert.deepEqual(qemuProblems('web', ['a', 'a']), ['web has QEMUs on [a,a]']);
+  assert.deepEqual(qemuProblems('web', []), ['web has QEMUs on []']);
+});
+
+test('a VM that runs on a host that does not own it is a problem', () => {
+  const listed = [
+    { name: 'db', host: 'b' },
+    { name: 'web', host: 'a' },
+  ];
+  assert.deepEqual(ownerProblems('web', 'a', listed), []);
+  assert.deepEqual(ownerProblems('web', 'b', listed), ['web runs on b, but a owns it']);
+  assert.deepEqual(ownerProblems('web', 'a', []), ['web runs on a, but no host owns it']);
 });
 
 function growthVerdict(

@@ -11,7 +11,7 @@ export class LogReader {
     this.#path = path;
   }
 
-  /** The lines that were completed since the last call. */
+  /** The lines that were completed since the last call. Throws if the log cannot be read. */
   lines(): readonly string[] {
     const path = this.#path();
     const found = readFrom(path, this.#offset);
@@ -27,12 +27,8 @@ export class LogReader {
 
 /** An open file would keep its host's file system mounted after a power cut, so none stays open. */
 function readFrom(path: string, offset: number): { text: string; size: number } | null {
-  let file: number;
-  try {
-    file = openSync(path, 'r');
-  } catch {
-    return null; // The VM has not run there yet, or the host is just going down.
-  }
+  const file = openIfPresent(path);
+  if (file === null) return null;
   try {
     const { size } = fstatSync(file);
     const buffer = Buffer.alloc(Math.max(0, size - offset));
@@ -40,5 +36,18 @@ function readFrom(path: string, offset: number): { text: string; size: number } 
     return { text: buffer.toString('latin1', 0, length), size };
   } finally {
     closeSync(file);
+  }
+}
+
+/** Null if the VM has not run on that host yet, or the host is just going down. */
+function openIfPresent(path: string, isRetry = false): number | null {
+  try {
+    return openSync(path, 'r');
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'ENOENT') return null;
+    // A path through /proc/PID/root can fail like this while the process exits. Then it is absent.
+    if (!isRetry && (code === 'ESRCH' || code === 'EACCES')) return openIfPresent(path, true);
+    throw error;
   }
 }

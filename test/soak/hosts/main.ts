@@ -30,17 +30,19 @@ if (!Number.isInteger(seed) || seed < 0) program.error('--seed takes a whole num
 if (!(fenceAfter >= 45)) program.error('--fence-after must outlast the short cuts: at least 45');
 
 mkdirSync(join(checkout, 'build/soak'), { recursive: true });
-const logs = mkdtempSync(join(checkout, `build/soak/seed-${seed}-`));
-const verdict = new Verdict(say);
+const logDirectory = mkdtempSync(join(checkout, `build/soak/seed-${seed}-`));
+const verdict = new Verdict(log);
 const spared = sparedHost(seed);
 const samples: Sample[] = [];
 
-say(`seed ${seed}, ${minutes} minutes; the agent of ${spared} is never restarted; logs in ${logs}`);
+log(
+  `seed ${seed}, ${minutes} minutes; the agent of ${spared} is never restarted; logs in ${logDirectory}`,
+);
 const fencing = { command: FENCING_COMMAND, afterMs: fenceAfter * 1000 };
 await withLibvirtCluster({ hosts: HOSTS, settings: { fencing } }, async (lab) => {
   const soak = new HostSoak(lab, verdict, fencing.afterMs);
   await run(soak).catch((error) =>
-    verdict.fail('no failed operation', `the soak broke off: ${error.stack}`),
+    verdict.fail('no failed operation', `the soak was aborted: ${error.stack}`),
   );
   soak.guests.close();
   report(soak);
@@ -55,20 +57,20 @@ async function run(soak: HostSoak): Promise<void> {
   for (const step of stepsOf(seed)) {
     if (verdict.isFatal) return;
     if (elapsedSec() >= minutes * 60) break;
-    say(
+    log(
       `${new Date().toISOString().slice(11, 19)} ${`${elapsedSec()}`.padStart(5)} s  ${describe(step)}`,
     );
-    const story = await soak.take(step);
-    if (story !== '') say(`${' '.repeat(20)}${story}`);
+    const summary = await soak.take(step);
+    if (summary !== '') log(`${' '.repeat(20)}${summary}`);
     if (verdict.isFatal) return;
     for (const host of HOSTS) {
       const sample = { atSec: elapsedSec(), host, readings: soak.usage(host) };
       samples.push(sample);
-      appendFileSync(join(logs, 'samples.jsonl'), `${JSON.stringify(sample)}\n`);
+      appendFileSync(join(logDirectory, 'samples.jsonl'), `${JSON.stringify(sample)}\n`);
     }
   }
   await soak.finish();
-  say(`ran for ${elapsedSec()} s`);
+  log(`ran for ${elapsedSec()} s`);
 }
 
 function describe({ action, host, peer, role, share, outageMs }: Step): string {
@@ -81,19 +83,19 @@ function describe({ action, host, peer, role, share, outageMs }: Step): string {
 }
 
 function report({ operator, guests }: HostSoak): void {
-  say('\nreached');
+  log('\ncounts');
   for (const [what, count] of [...operator.counts].sort())
-    say(`${`${count}`.padStart(8)}  ${what}`);
+    log(`${`${count}`.padStart(8)}  ${what}`);
   for (const vm of VMS)
-    say(`${`${guests.of(vm).highestTick}`.padStart(8)}  disk writes of ${vm.name}`);
-  say('\nusage');
-  for (const line of judgeGrowth(samples, spared, verdict).toSorted()) say(`  ${line}`);
-  say(`\n${verdict.lines().join('\n')}`);
+    log(`${`${guests.of(vm).highestTick}`.padStart(8)}  disk writes of ${vm.name}`);
+  log('\nusage');
+  for (const line of judgeGrowth(samples, spared, verdict).toSorted()) log(`  ${line}`);
+  log(`\n${verdict.lines().join('\n')}`);
 }
 
 async function keepLogs(lab: LibvirtCluster): Promise<void> {
   for (const host of lab.hosts) {
-    const archive = ['-czf', join(logs, `${host.name}.tar.gz`), '-C', host.file('/')];
+    const archive = ['-czf', join(logDirectory, `${host.name}.tar.gz`), '-C', host.file('/')];
     try {
       execFileSync('tar', [...archive, 'var/log', 'var/lib/dwcp'], { stdio: 'ignore' });
     } catch {
@@ -102,12 +104,15 @@ async function keepLogs(lab: LibvirtCluster): Promise<void> {
     if (!host.isOn) continue;
     const script =
       'dwcp status; dwcp vm list --all; dwcp migrations; ps axf; journalctl -o short-precise';
-    writeFileSync(join(logs, `${host.name}.txt`), await host.run('sh', '-c', script).catch(String));
+    writeFileSync(
+      join(logDirectory, `${host.name}.txt`),
+      await host.run('sh', '-c', script).catch(String),
+    );
   }
-  say(`the hosts' journals and data directories are in ${logs}`);
+  log(`the hosts' journals and data directories are in ${logDirectory}`);
 }
 
-function say(text: string): void {
+function log(text: string): void {
   console.log(text);
-  appendFileSync(join(logs, 'soak.log'), `${text}\n`);
+  appendFileSync(join(logDirectory, 'soak.log'), `${text}\n`);
 }

@@ -1,17 +1,23 @@
 /** What an administrator does by the docs, and waits for. It never cleans up for dwcp. */
 import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
+import type { GuestStatus } from '../../../src/api/status.ts';
 import { hasEnded } from '../../util/cluster.ts';
 import { differenceOfEnding } from '../../util/no-difference.ts';
 import { anyError, until, WaitTimeout } from '../../util/until.ts';
+import { ownerProblems, qemuProblems } from './checks.ts';
 import type { Guests } from './guests.ts';
 import { HOSTS } from './schedule.ts';
 import type { Criterion, Verdict } from './verdict.ts';
 import { qemuPattern, VMS, type Vm } from './vms.ts';
 
 export const WITHIN_MS = 300_000;
-/** Half a second of a guest's life. */
+/** A guest counts this far in half a second. */
 const TICKS_OF_PROGRESS = 25;
 const CLAIM_AFTER_MS = 20_000;
+
+export function isFrozen({ state }: GuestStatus): boolean {
+  return state === 'fenced' || state === 'outcomeUnknown';
+}
 
 export class Operator {
   /** How often each thing has happened. */
@@ -36,8 +42,8 @@ export class Operator {
     return this.#migrationMs.get(vm) ?? 1000;
   }
 
-  /** Resolves with how it ended. Only a migration that `meetsFault` may fail. */
-  async migrate(vm: Vm, to: string, meetsFault = false): Promise<string> {
+  /** Resolves with how it ended. Only a migration with an injected fault may fail. */
+  async migrate(vm: Vm, to: string, hasFault = false): Promise<string> {
     const [from, startMs] = [this.#guests.hostOf(vm), performance.now()];
     const ending = await this.#lab
       .client(from)
@@ -48,11 +54,11 @@ export class Operator {
     if (difference !== null) this.#verdict.fail('no corrupt memory', `${what}: ${difference}`);
     if (ending instanceof Error) {
       this.count('migrations that reported an error');
-      if (!meetsFault) this.#verdict.fail('no failed operation', `${what}: ${ending.message}`);
+      if (!hasFault) this.#verdict.fail('no failed operation', `${what}: ${ending.message}`);
       return `${what} (${ending.message})`;
     }
     this.count(`migrations completed (${ending.memory})`);
-    if (!meetsFault) this.#migrationMs.set(vm, performance.now() - startMs);
+    if (!hasFault) this.#migrationMs.set(vm, performance.now() - startMs);
     return what;
   }
 
@@ -102,18 +108,12 @@ export class Operator {
     await this.#expect('no second copy', WITHIN_MS, () =>
       VMS.flatMap((vm) => {
         const hosts = lab.hosts.flatMap((host) => host.pids(qemuPattern(vm)).map(() => host.name));
-        return hosts.length === 1 ? [] : `${vm.name} has QEMUs on [${hosts}]`;
+        return qemuProblems(vm.name, hosts);
       }),
     );
     await this.#expect('no second copy', WITHIN_MS, async () => {
       const listed = await lab.client('a').clusterVms();
-      return VMS.flatMap((vm) => {
-        const [owner, host] = [
-          listed.find(({ name }) => name === vm.name)?.host,
-          this.#guests.hostOf(vm),
-        ];
-        return owner === host ? [] : `${vm.name} runs on ${host}, but its owner is ${owner}`;
-      });
+      return VMS.flatMap((vm) => ownerProblems(vm.name, this.#guests.hostOf(vm), listed));
     });
   }
 
@@ -134,8 +134,7 @@ export class Operator {
   async #claimFrozenVms(): Promise<void> {
     for (const host of HOSTS) {
       const client = this.#lab.client(host);
-      for (const { name, state } of await client.guests()) {
-        if (state !== 'fenced' && state !== 'outcomeUnknown') continue;
+      for (const { name } of (await client.guests()).filter(isFrozen)) {
         const owner = (await client.status()).owners.find(({ vm }) => vm === name)?.owner;
         if (!owner || owner === host) continue;
         await this.#lab.dwcp(host, 'vm', 'claim', name, '--from', owner, '--host-is-fenced');

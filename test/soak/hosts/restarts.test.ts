@@ -1,0 +1,78 @@
+/** The soak excuses a restart only if the step's fault explains it. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { GuestHistory } from './guest-history.ts';
+import { judgeRestarts, type Restarts, type SourceView, wasCommittedTo } from './restarts.ts';
+import { type Step, TAKES_HOST_DOWN } from './schedule.ts';
+import { type Criterion, Verdict } from './verdict.ts';
+
+const FAILED = ['no restart without a cause'];
+
+/** The step's host is always b. */
+function failuresOf(action: Step['action'], restarts: Partial<Restarts>): readonly Criterion[] {
+  const verdict = new Verdict();
+  judgeRestarts({ action, host: 'b' }, { agents: [], vms: [], ...restarts }, verdict);
+  return verdict.failed;
+}
+
+function rebooted(lastHosts: readonly string[], wasCommitted = false): Partial<Restarts> {
+  return { vms: [{ name: 'web', lastHosts, wasCommitted }] };
+}
+
+function view(owner: string, epoch: number, isFrozen = false): SourceView {
+  return { isFrozen, ownership: { owner, epoch } };
+}
+
+test('an agent may restart only if it was killed or its host went down', () => {
+  for (const action of ['agent kill', ...TAKES_HOST_DOWN] as const) {
+    assert.deepEqual(failuresOf(action, { agents: ['b'] }), []);
+    assert.deepEqual(failuresOf(action, { agents: ['a', 'b'] }), FAILED);
+  }
+  for (const action of ['libvirtd kill', 'partition', 'drain'] as const)
+    assert.deepEqual(failuresOf(action, { agents: ['b'] }), FAILED);
+});
+
+test('a VM may boot once after its host went down, but not twice', () => {
+  for (const action of TAKES_HOST_DOWN) {
+    assert.deepEqual(failuresOf(action, rebooted(['b'])), []);
+    assert.deepEqual(failuresOf(action, rebooted(['b', 'b'])), FAILED);
+  }
+});
+
+test('a VM may not reboot while its host stays up', () => {
+  for (const action of ['agent kill', 'libvirtd kill', 'partition', 'migration'] as const) {
+    assert.deepEqual(failuresOf(action, rebooted([])), []);
+    assert.deepEqual(failuresOf(action, rebooted(['b'], true)), FAILED);
+  }
+});
+
+test('a VM that last ran on another host may reboot only if it was committed to the one that went down', () => {
+  assert.deepEqual(failuresOf('power cut', rebooted(['a'])), FAILED);
+  assert.deepEqual(failuresOf('power cut', rebooted(['a'], true)), []);
+});
+
+test('a destination that goes down before the switchover was not committed to, wherever the VM restarts', () => {
+  for (const after of [view('a', 1), view('a', 5), view('b', 2)])
+    assert.equal(wasCommittedTo('b', view('a', 1), after), false);
+});
+
+test('a destination that goes down during the switchover was committed to unless the migration aborted', () => {
+  assert.equal(wasCommittedTo('b', view('a', 1, true), view('a', 1)), false);
+  assert.equal(wasCommittedTo('b', view('a', 1, true), view('b', 2)), true);
+  assert.equal(wasCommittedTo('b', view('a', 1, true), view('a', 3)), true);
+});
+
+test('a destination that owns the VM when it goes down was committed to', () => {
+  assert.equal(wasCommittedTo('b', view('b', 2), view('b', 2)), true);
+  assert.equal(wasCommittedTo('b', view('b', 2, true), view('c', 3)), true);
+});
+
+test('each boot is recorded with the host on which the guest last counted', () => {
+  const history = new GuestHistory('web', new Verdict());
+  for (const line of ['boot 00000000', 'tick 00000001', 'tick 00000002'])
+    history.receive('a', line);
+  for (const line of ['tick 00000003', 'tick 00000004']) history.receive('b', line);
+  for (const line of ['boot 00000004', 'tick 00000005', 'tick 00000006'])
+    history.receive('a', line);
+  assert.deepEqual(history.hostsBeforeBoots, [null, 'b']);
+});
