@@ -12,12 +12,8 @@ import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
 import type { MemoryDigests } from '../../ports/vmm/ram.ts';
-import {
-  cookieOf,
-  isSameDomain,
-  readLaunch,
-  redirectsViewers,
-} from '../../protocols/libvirt/launch.ts';
+import { findDomainChange } from '../../protocols/libvirt/changes.ts';
+import { cookieOf, readLaunch, redirectsViewers } from '../../protocols/libvirt/launch.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
@@ -51,6 +47,8 @@ export interface SourceDomain {
   readonly domain: Domain;
   /** Why the RAM goes through QEMU's migration stream. */
   readonly streamReason: string;
+  /** The live XML from when the domain was described, if this agent still has it. */
+  readonly describedLiveXml: string | null;
   reclaim(done: Completion<void>): void;
   destroySource(done: Completion<void>): void;
 }
@@ -92,7 +90,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const { domain } = vm;
     const { streams, later } = domain.host;
     const cookie = cookieOf(options.endpoint);
-    const job = yield* beginMigrationJob(domain, options);
+    const job = yield* beginMigrationJob(vm, options);
     const files = uncopiedFiles(parseXml(readLaunch(options.launch).xml), options);
     const digests = ownCarrier
       ? null
@@ -280,23 +278,26 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* beginMigrationJob(domain: Domain, options: OutgoingOptions): Steps<Job> {
+function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<Job> {
+  const { domain, describedLiveXml } = vm;
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs = numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DOWNTIME_LIMIT_MS;
   const outgoing = { wasRunning: false, downtimeLimitMs };
   const snapshots = yield* readSnapshots(domain);
-  if (!matchDescribedSnapshots(snapshots, options.launch ?? {})) throw domainChangedError(id.name);
+  if (!matchDescribedSnapshots(snapshots, options.launch ?? {}))
+    throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
   const job = yield* Job.open(host, id, { outgoing });
   domain.job = job;
   yield* setSnapshotsAside(domain, snapshots);
   const { xml } = yield* call<BeginResult>((done) => job.connection.begin(id, SOURCE_FLAGS, done));
-  if (isSameDomain(xml, readLaunch(options.launch).xml)) return job;
-  throw domainChangedError(id.name);
+  const change = findDomainChange(readLaunch(options.launch).xml, xml, describedLiveXml);
+  if (change === null) return job;
+  throw domainChangedError(id.name, `its XML differs at ${change}`);
 }
 
-function domainChangedError(name: string): DwcpError {
-  const what = `the domain "${name}" was changed after its migration began`;
+function domainChangedError(name: string, difference: string): DwcpError {
+  const what = `the domain "${name}" was changed after its migration began: ${difference}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Migrate it again.' });
 }
 

@@ -5,7 +5,7 @@ import type { PortData } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { protocolViolation } from '../migration/errors.ts';
 import { fieldsOf } from '../vmm/answers.ts';
-import { findAll, formatXml, parseXml, update } from './xml.ts';
+import { findAll, formatXml, parseXml } from './xml.ts';
 
 export interface DomainLaunch {
   readonly uuid: string;
@@ -83,11 +83,4 @@ export function baseMemoryBytes(domain: XmlElement): number {
   const bytesAt = (path: string): number =>
     findAll(domain, path).reduce((sum, { text }) => sum + Number(text) * 1024, 0);
   return bytesAt('memory') - bytesAt('devices/memory/target/size');
-}
-
-/** The guest's balloon changes `currentMemory` at any time. */
-export function isSameDomain(one: string, other: string): boolean {
-  const lasting = (xml: string): string =>
-    formatXml(update(parseXml(xml), 'currentMemory', () => null));
-  return one === other || lasting(one) === lasting(other);
 }
