@@ -55,7 +55,7 @@ class Host {
       clock: { nowUs: () => (nowUs += 100), wallMs: () => 0, setTimer },
       digest: sha256Hex,
       wallMs: () => 0,
-      olderHosts: () => [],
+      unsafeHosts: () => [],
       lastImageEpoch: () => 0,
     };
     this.definitions = new Shelf(this.dependencies, DEFINITIONS);

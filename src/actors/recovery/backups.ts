@@ -30,7 +30,7 @@ export interface BackupDependencies
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
   /** The members whose release would start an unconfirmed VM. */
-  readonly olderHosts: () => readonly string[];
+  readonly unsafeHosts: () => readonly string[];
 }
 
 type Write = (done: Completion<void>) => void;
@@ -207,10 +207,10 @@ export class Backups {
   }
 
   #refusal({ cluster, vms }: BackupContent): DwcpError | null {
-    const { applied, olderHosts } = this.#dependencies;
+    const { applied, unsafeHosts } = this.#dependencies;
     const { machine } = applied;
-    const older = olderHosts();
-    if (older.length > 0) return olderReleaseError(older);
+    const unsafe = unsafeHosts();
+    if (unsafe.length > 0) return olderReleaseError(unsafe);
     if (!machine.isUpgraded) return upgradeRequiredRefusal('restoring a backup', machine);
     if (hasHadIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));

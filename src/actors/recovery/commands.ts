@@ -18,7 +18,7 @@ import { type RejoinerDependencies, rejoinerActor } from './rejoiner.ts';
 export interface RecoveryDependencies
   extends Omit<RecovererDependencies, 'send' | 'directoryId'>,
     Omit<RejoinerDependencies, 'isJoined'>,
-    Omit<BackupDependencies, 'olderHosts'> {
+    Omit<BackupDependencies, 'unsafeHosts'> {
   readonly boot: OpenedGroup['boot'];
   readonly links: PeerLinks;
   readonly router: Router;
@@ -44,9 +44,9 @@ export class RecoveryCommands {
   constructor(host: ActorHost, dependencies: RecoveryDependencies) {
     const { boot, links, router, members } = dependencies;
     this.#dependencies = dependencies;
-    const olderHosts = () =>
+    const unsafeHosts = () =>
       members().flatMap((each) => (startsUnconfirmedVms(each) ? each.host : []));
-    this.backups = new Backups({ ...dependencies, olderHosts });
+    this.backups = new Backups({ ...dependencies, unsafeHosts });
     this.#recoverer = host.spawn(
       recovererActor({
         ...dependencies,
