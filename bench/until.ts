@@ -10,7 +10,7 @@ export interface Polling {
 /** For looks that are costly enough to disturb the measurement. */
 export const SELDOM: Polling = { everyMs: 200 };
 
-/** Resolves with the first truthy result of `look`, or rejects with `ERR_DWCP_TIMEOUT`. */
+/** Resolves with the first truthy result of `poll`, or rejects with `ERR_DWCP_TIMEOUT`. */
 export async function until<T>(
   poll: () => T | Promise<T>,
   what: string,

@@ -48,7 +48,7 @@ export class MigratingGuests {
   }
 
   /**
-   * Migrates each VM at least once, and keeps going while `goesOn` is true or the VM is not on one
+   * Migrates each VM at least once, and keeps going while `shouldContinue` is true or the VM is not on one
    * of `hosts`.
    */
   async migrateWhile(shouldContinue: () => boolean): Promise<MigrationStats> {

@@ -1,7 +1,7 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { checkout } from '../../src/lab/checkout.ts';
+import { checkout } from '../../src/system/checkout.ts';
 import { linuxMachine } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';

@@ -43,7 +43,7 @@ const GOODPUT_SHARES: readonly { readonly lossPercentMax: number; readonly share
 export const encryptionBench: Bench = {
   name: 'encryption',
   describe:
-    'links sealed by AES-GCM: against plain ones on loopback, and goodput over the WAN of the lab',
+    'links encrypted with AES-GCM: against plain ones on loopback, and goodput over the WAN of the lab',
   run: runEncryptionBench,
 };
 

@@ -3,7 +3,7 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { checkout } from '../../src/lab/checkout.ts';
+import { checkout } from '../../src/system/checkout.ts';
 import type { Wan } from '../../src/lab/wan/wan.ts';
 import type { CongestionControl } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';

@@ -12,7 +12,7 @@ export function waitForPlanEnd(client: AdminClient, planId: string): Promise<Pla
 }
 
 /**
- * Polls `look` until it returns a truthy value. Errors are retried, because the agent may be
+ * Polls `poll` until it returns a truthy value. Errors are retried, because the agent may be
  * restarting.
  */
 export function pollUntilFound<T>(what: string, poll: () => Promise<T | undefined>): Promise<T> {

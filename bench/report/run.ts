@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { checkout } from '../../src/lab/checkout.ts';
+import { checkout } from '../../src/system/checkout.ts';
 import { currentCommit } from '../../src/system/commit.ts';
 import type { BenchRunOptions } from '../document.ts';
 import { machineFacts } from '../harness.ts';

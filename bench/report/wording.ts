@@ -10,7 +10,7 @@ const PREFIXES = [
   [1e3, 'k'],
 ] as const;
 
-/** A line below a case. `word` states the verdict, so that it does not depend on colour alone. */
+/** A line below a case. `label` states the verdict, so that it does not depend on colour alone. */
 export interface Annotation {
   readonly label: string;
   readonly text: string;

@@ -180,7 +180,7 @@ function fill(fd: number, start: number, { sizeBytes, usedBytes }: Extent): void
   }
 }
 
-/** The largest file of at most `sizeBytes` that the file system of `folder` allows, in whole GiB. */
+/** The largest file of at most `sizeBytes` that the file system of `directory` allows, in whole GiB. */
 export function largestDiskBytes(directory: string, sizeBytes: number): number {
   const path = join(directory, 'largest');
   const fd = openSync(path, 'w');

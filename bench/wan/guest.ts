@@ -34,7 +34,7 @@ export interface SavedGuest extends KeyValueVm {
 
 export interface GuestPlan {
   readonly directory: string;
-  /** Where the VM is saved. Default: `folder`. */
+  /** Where the VM is saved. Default: `directory`. */
   readonly stateDirectory?: string;
   /** Distinguishes the saved VMs in one directory. */
   readonly name: string;

@@ -48,7 +48,7 @@ function ownership<I, O>(
   };
 }
 
-/** A custom rule. `look` runs after every event and at the end, and returns the violation or null. */
+/** A custom rule. `check` runs after every event and at the end, and returns the violation or null. */
 function invariant<I, O>(
   name: string,
   check: (run: Run<I, O>) => string | null,

@@ -216,7 +216,7 @@ class Search<S, I, O> {
   }
 
   /**
-   * True if the previous step was an operation of unknown outcome, and `move` reaches the same
+   * True if the previous step was an operation of unknown outcome, and `transition` reaches the same
    * state without it.
    */
   #wasNoHelp(

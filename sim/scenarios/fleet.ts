@@ -26,7 +26,7 @@ export function fleetScenario(options: Partial<FleetOptions> = {}): Scenario {
     return fleet;
   };
   /**
-   * Runs `look` once per simulated second. Checkers are called after every event, and inspecting
+   * Runs `check` once per simulated second. Checkers are called after every event, and inspecting
    * all hosts that often is too slow.
    */
   const eachSecond = <T>(check: (fleet: Fleet) => T, between: T): ((run: Run) => T) => {

@@ -37,7 +37,7 @@ type Frame =
   | { readonly type: 'join'; readonly message: Uint8Array }
   | LinkFrame;
 
-/** `seal` is null on a link without keys. */
+/** `encryption` is null on a link without keys. */
 type LinkFrame = { readonly encryption: EncryptionStamp | null } & (
   | { readonly type: 'chunk'; readonly bytes: Uint8Array }
   | SmallFrame

@@ -13,7 +13,7 @@ export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== nu
 export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 
 /**
- * Validates `said` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
+ * Validates `input` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
  * field.
  */
 export function validate<T>(schema: z.ZodType<T>, input: unknown, what: string, hint: string): T {

@@ -64,7 +64,7 @@ export function callNative<T>(work: () => T): T {
 export type NativeError = Error & { readonly errno?: string };
 export type NativeCallback<T> = (error: NativeError | null, value: T) => void;
 
-/** As `coded`, for native work on another thread. `errorOf` may give that work's failure another code. */
+/** As `callNative`, for native work on another thread. `errorOf` may give that work's failure another code. */
 export async function callNativeAsync<T>(
   ask: (done: NativeCallback<T>) => void,
   errorOf: (cause: NativeError) => DwcpError = nativeError,

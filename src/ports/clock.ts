@@ -7,7 +7,7 @@ export interface Clock {
   /** Calls `fire` once, at or after `atUs`, never inside this call. */
   setTimer(atUs: number, fire: () => void): Timer;
   /**
-   * Until it is cancelled, calls `look` when the process may have been paused, before the timers
+   * Until it is cancelled, calls `callback` when the process may have been paused, before the timers
    * that became due meanwhile. It must be cheap, because it may be called very often.
    */
   onResume?(callback: () => void): Timer;

@@ -23,7 +23,7 @@ export interface LocalConnection {
    */
   readonly gate?: DataInspector;
   /**
-   * Routes one direction of the connection through `look`, and returns the descriptor that replaces
+   * Routes one direction of the connection through `inspect`, and returns the descriptor that replaces
    * `fd` for that direction. `onEnd` gets null once end-of-file was forwarded, or a reason when the
    * direction breaks.
    */

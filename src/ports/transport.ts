@@ -173,7 +173,7 @@ export interface BulkLink {
   dedicated?: DedicatedConnections | null;
   /**
    * Chooses whether RDMA queue pairs carry the streams attached from now on. Both sides must pass
-   * the same `wish`. A stream without a queue pair falls back to TCP and is counted, or is closed
+   * the same `policy`. A stream without a queue pair falls back to TCP and is counted, or is closed
    * under `require`. `why` is the reason for `off` when RDMA was requested. The last argument says
    * that both sides support zero-copy writes from region to region. Such writes also need an
    * unencrypted link and a transfer that allows them at both ends.

@@ -1,8 +1,6 @@
 /** Finds the git commit that this code was built from. */
 import { execFileSync } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
-
-const checkout = fileURLToPath(new URL('../../..', import.meta.url));
+import { checkout } from './checkout.ts';
 
 /**
  * The commit hash recorded in benchmark results and replay files. It ends in `-dirty` with local

@@ -100,7 +100,7 @@ interface RevocationListFields {
   readonly issuer?: string;
 }
 
-/** Builds a CRL, which `parts` can make invalid in one respect. */
+/** Builds a CRL, which `fields` can make invalid in one respect. */
 async function listWith(fields: RevocationListFields): Promise<string> {
   const { signer = authority, nextUpdate = new Date(Date.now() + DAY_MS) } = fields;
   const crl = await x509.X509CrlGenerator.create({

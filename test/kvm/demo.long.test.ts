@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { checkout } from '../../src/lab/checkout.ts';
+import { checkout } from '../../src/system/checkout.ts';
 import { demoQemu } from '../../src/lab/linux-guest.ts';
 
 const noKvm = await whyNoKvm(await demoQemu());

@@ -13,7 +13,7 @@ export interface UntilOptions {
   readonly everyMs?: number;
   /** Returns the state that the condition depends on, for the failure message. */
   readonly seen?: () => unknown;
-  /** Whether an error from `look` only means "not yet". By default every error ends the wait. */
+  /** Whether an error from `poll` only means "not yet". By default every error ends the wait. */
   readonly retriesOn?: (error: unknown) => boolean;
 }
 
@@ -24,8 +24,8 @@ type Truthy<T> = Exclude<T, false | null | undefined>;
 const observers = new Set<() => unknown>();
 
 /**
- * Calls `look` until it returns a truthy value, and resolves with that value. On a time-out, the
- * error shows the last result of `look`, what `seen` returns, and the state of running clusters.
+ * Calls `poll` until it returns a truthy value, and resolves with that value. On a time-out, the
+ * error shows the last result of `poll`, what `seen` returns, and the state of running clusters.
  */
 export async function until<T>(
   poll: () => T | Promise<T>,
@@ -54,7 +54,7 @@ export async function until<T>(
   }
 }
 
-/** Waits until `look` returns a value that deeply equals `expected`. */
+/** Waits until `poll` returns a value that deeply equals `expected`. */
 export async function untilEqual<T>(
   poll: () => T | Promise<T>,
   expected: T,

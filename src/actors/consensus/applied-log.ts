@@ -83,7 +83,7 @@ export class AppliedLog {
   readonly #onUpdate: (status: ReplicaStatus | null) => void;
   #reading: LogState | null = null;
 
-  /** `onNews` is called after each applied entry and status change of the active state machine. */
+  /** `onUpdate` is called after each applied entry and status change of the active state machine. */
   constructor(beginning: EraStart, onUpdate: (status: ReplicaStatus | null) => void) {
     this.#beginning = beginning;
     this.#onUpdate = onUpdate;

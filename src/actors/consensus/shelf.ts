@@ -33,7 +33,7 @@ export interface DocumentKind<T> {
   readonly purpose?: Purpose;
   /**
    * Whether a pending `draft` of a document, proposed by `voter`, means the same as this host's
-   * `own` value. If so, this host proposes that draft instead, because under PBFT a document
+   * `ownDocument` value. If so, this host proposes that draft instead, because under PBFT a document
    * changes only when enough voters submit identical text.
    */
   readonly seconds?: (ownDocument: T, draft: T, voter: string) => boolean;

@@ -59,7 +59,7 @@ export class Mailbox<M> {
       }
       if (entry.cancelled) continue;
       // Mark the message as cancelled now that it has left the queue, so that a later `cancel` of
-      // it does not decrement `#live` a second time.
+      // it does not decrement `#liveCount` a second time.
       entry.cancelled = true;
       this.#liveCount -= 1;
       if (!entry.reserved) this.#unreservedCount -= 1;

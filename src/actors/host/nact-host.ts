@@ -61,7 +61,7 @@ class NactWaker implements Waker {
     // instance, so that a late wake-up cannot reach a newer actor of the same name.
     const name = `${cell.name}!${cell.self.incarnation}`;
     const turn = (): void => {
-      // `#rung` means that a turn is already scheduled. It stays set while the actor runs, so that
+      // `#isScheduled` means that a turn is already scheduled. It stays set while the actor runs, so that
       // messages which arrive and are handled during this turn do not schedule another, empty turn.
       const isMore = cell.turn(MESSAGES_PER_TURN);
       this.#isScheduled = false;

@@ -24,7 +24,7 @@ export class LinkCalls {
   }
 
   /**
-   * Asks the host at `address` to open a link back to `own`, and completes with that host's name.
+   * Asks the host at `address` to open a link back to `ownAddress`, and completes with that host's name.
    * `peer` is the name to expect. It is null only when joining a cluster, as the name is unknown.
    */
   call(

@@ -43,7 +43,7 @@ export type LinkCommand =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
   | ({ readonly type: 'setMaxBandwidth' } & LinkLimit)
   /**
-   * Pings the peer. `onHeard` runs when the next frame arrives, or never if the link drops first.
+   * Pings the peer. `onPeerResponse` runs when the next frame arrives, or never if the link drops first.
    */
   | { readonly type: 'probe'; readonly onPeerResponse: () => void }
   /** Announces a transfer of `bytes` bytes, so that the link can measure its network first. */

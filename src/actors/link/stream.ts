@@ -152,7 +152,7 @@ class DialledStream {
       }
       case 'closed':
         onStreamLost(event, this.#joined, this.#options, context);
-        // `lost` has already reported the failure of an established connection. Report it as a
+        // `onStreamLost` has already reported the failure of an established connection. Report it as a
         // failure to connect as well only if the transport is unsupported.
         this.#retry(context, this.#joined && !isUnsupported(event) ? null : event.error);
         return;

@@ -41,7 +41,7 @@ export interface SourceSessionResult {
   readonly isPeerFull: boolean;
 }
 
-/** The hypervisor's options that follow from the request and from this attempt's `terms`. */
+/** The hypervisor's options that follow from the request and from this attempt's `parameters`. */
 export function outgoingSettings(
   options: SourceSessionOptions,
   parameters: MigrationParameters,

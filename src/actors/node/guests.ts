@@ -325,7 +325,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     this.#options.view.hideGuest(name);
-    // If the VM is migrating, only note that its process is gone. The `stayed` method cleans up
+    // If the VM is migrating, only note that its process is gone. The `onMigrationFailed` method cleans up
     // later if the migration fails.
     managed.isGone = true;
     if (managed.migrationId !== null) return void this.#options.view.endedInMigration.add(name);

@@ -43,7 +43,7 @@ export class NodeOwnership {
   readonly #sessions: SessionTable;
   /** Commands that are retried until applied, keyed by type and by VM or migration. */
   readonly #pendingCommands = new Map<string, OwnershipCommand>();
-  /** The keys of the retried commands (`#insisted`) that currently await the log's answer. */
+  /** The keys of the retried commands (`#pendingCommands`) that currently await the log's answer. */
   readonly #proposed = new Set<string>();
   /** VMs with an ownership query that the log has not answered yet. */
   readonly #queriedGuests = new Set<Guest>();

@@ -222,7 +222,7 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
 }
 
 /**
- * Validates each option that has an entry in `forms`, and passes the others through. An undefined
+ * Validates each option that has an entry in `validators`, and passes the others through. An undefined
  * option counts as absent.
  */
 function acceptAll<T extends object>(

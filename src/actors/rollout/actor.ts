@@ -11,7 +11,7 @@ import type { MigrationObserved } from '../view/flag-choices.ts';
 import type { Rollouts } from './rollouts.ts';
 
 /**
- * A `Moved` message reports a finished migration. If the mailbox is full it is dropped, and that
+ * A `MigrationObserved` message reports a finished migration. If the mailbox is full it is dropped, and that
  * migration is simply missing from the roll-out's statistics.
  */
 export type RolloutMessage = PeerEvent | MigrationObserved | { readonly type: 'look' };

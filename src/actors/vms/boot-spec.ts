@@ -29,7 +29,7 @@ export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
 type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
 
 /**
- * Builds the definition to store in the log when an operator submits the spec `said` on this host.
+ * Builds the definition to store in the log when an operator submits the spec `submittedSpec` on this host.
  */
 export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts): Definition {
   if (submittedSpec.kind === 'memory') return { spec: submittedSpec, images: null };

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type DomainPlan, serialFile } from '../../../bench/libvirt/cluster/domains.ts';
 import { type LabOptions, LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
-import { checkout } from '../../lab/checkout.ts';
+import { checkout } from '../../system/checkout.ts';
 import type { DemoCluster } from '../../lab/cluster.ts';
 import { runScript } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';

@@ -16,7 +16,7 @@ export const WINDOW_BYTES: number = 8 * 2 ** 20;
 export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
 
 /**
- * Creates a carrier that sends QEMU's migration stream as it is. `later` must run its argument
+ * Creates a carrier that sends QEMU's migration stream as it is. `defer` must run its argument
  * asynchronously.
  */
 export function passThrough(carried: CarrierOptions, defer: (run: () => void) => void): Carrier {

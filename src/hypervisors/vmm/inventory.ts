@@ -118,7 +118,7 @@ function backingChainOf({ 'backing-image': next }: BlockImage): readonly string[
   return next === undefined ? [] : [next.filename, ...backingChainOf(next)];
 }
 
-/** Resolves `file` against `folder`. An address such as `nbd://...` stays unchanged. */
+/** Resolves `file` against `workingDirectory`. An address such as `nbd://...` stays unchanged. */
 export function resolveImagePath(file: string, workingDirectory: string): string {
   return /^[^/]*:/.test(file) ? file : resolve(workingDirectory, file);
 }

@@ -44,7 +44,7 @@ const CANNOT_RUN = [126, 127];
 
 /**
  * Resolves once it is safe to connect to QEMU. `@RUN@` in `args` stands for `runDirectory`.
- * `folder` becomes the working directory if it exists on this host. The `inherited` descriptors are
+ * `workingDirectory` becomes the working directory if it exists on this host. The `inherited` descriptors are
  * numbered from 3. Rejects with `ERR_DWCP_QEMU_MISSING`, or with `ERR_DWCP_GUEST_FAILED` and the
  * tail of QEMU's log.
  */

@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
-import { checkout } from '../checkout.ts';
+import { checkout } from '../../system/checkout.ts';
 import { cleanedUp } from '../interruption.ts';
 import { PROFILES, type WanProfile, type WanShape } from './profiles.ts';
 

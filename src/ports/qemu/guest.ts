@@ -42,7 +42,7 @@ export interface GuestFiles {
 
 /** Read-only queries about a VM and its host. None of them pauses or resumes the VM. */
 export interface QemuInspector {
-  /** Reads what the VM requires of a host, and reuses the parts of `known` that cannot change. */
+  /** Reads what the VM requires of a host, and reuses the parts of `knownNeeds` that cannot change. */
   readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbe>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */

@@ -71,7 +71,7 @@ export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate
 
 /**
  * Verifies a certificate and drops its invalid signatures. Returns null unless the rest allow a
- * host in `regime` to advance to the certificate's era. Under PBFT, a quorum of the voters that the
+ * host in `eraConfiguration` to advance to the certificate's era. Under PBFT, a quorum of the voters that the
  * host knows must have signed. Under Raft, the voters may have changed while the host was offline,
  * so it trusts the certificate's own list of signers.
  */

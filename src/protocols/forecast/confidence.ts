@@ -16,7 +16,7 @@ export class ConfidenceEstimator {
   readonly #sorted: number[] = [];
   #level: number;
 
-  /** `wanted` is the target coverage, such as 0.9. */
+  /** `targetConfidence` is the target coverage, such as 0.9. */
   constructor(targetConfidence: number) {
     this.#targetMissRate = 1 - targetConfidence;
     this.#level = this.#targetMissRate;

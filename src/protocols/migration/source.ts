@@ -4,7 +4,7 @@
  * here again only if the applied log shows that the migration ended with this host as the owner:
  * never because of a timeout, a lost link or an error.
  *
- * The steps are in source/: precopy, fence, outcome, settlement. Verification runs before the fence
+ * The steps are in source/: precopy, freeze, outcome, settlement. Verification runs before the freeze
  * step in `strict` mode, and otherwise after the outcome. Until `fenced` is sent, abort.ts can end
  * any step and interruption.ts handles a broken link. hold.ts delays the end of pre-copy.
  */

@@ -70,7 +70,7 @@ export function readWarnings(
 
 /**
  * The warnings of both hosts, and one for each lesser expectation that the destination ignored.
- * `told` is null if the destination's answer is unknown.
+ * `received` is null if the destination's answer is unknown.
  */
 export function warningsOf(
   launch: Launch,

@@ -35,8 +35,8 @@ export class SignatureVerifier {
   }
 
   /**
-   * Verifies signatures and then calls `then`, at once if all of them are cached. If the sender
-   * `from` already has too many verifications pending, `then` is never called.
+   * Verifies signatures and then calls `onVerified`, at once if all of them are cached. If the sender
+   * `from` already has too many verifications pending, `onVerified` is never called.
    */
   verify(
     from: MemberId,

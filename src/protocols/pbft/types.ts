@@ -66,7 +66,7 @@ export interface Statement {
 }
 
 /**
- * Messages between replicas. Only those of the type `Said` are signed by their author. Data in the
+ * Messages between replicas. Only those of the type `StatementMessage` are signed by their author. Data in the
  * other types is verified by a certificate or a digest.
  */
 export type Message =
@@ -178,7 +178,7 @@ export type Effect =
   /** Proof of a faulty replica, which anyone with the public keys can verify. */
   | { readonly type: 'convicted'; readonly conviction: Conviction }
   /**
-   * The replica halted because its disk was rolled back: the peer `witness` holds a message that
+   * The replica halted because its disk was rolled back: the peer `reporter` holds a message that
    * this replica signed and has no record of. `what` describes that message.
    */
   | { readonly type: 'forgot'; readonly what: string; readonly reporter: MemberId }

@@ -23,7 +23,7 @@ export function costOf({ evaluator }: PlacementChecker, { vm, host }: HostAssign
 
 /**
  * Reorders the migrations as little as possible so that each obeys the placement rules after those
- * before it. Returns null if no such order was found. The placement in `judge` is left unchanged.
+ * before it. Returns null if no such order was found. The placement in `checker` is left unchanged.
  */
 export function orderLegally(
   checker: PlacementChecker,

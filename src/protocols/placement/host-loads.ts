@@ -6,7 +6,7 @@ export class HostLoads {
   readonly #problem: Problem;
   readonly #resourceCount: number;
   /**
-   * Resource use by host and resource. `#load` counts the VMs now placed on a host. `#held` also
+   * Resource use by host and resource. `#load` counts the VMs now placed on a host. `#reservedLoad` also
    * counts VMs that are migrating away, whose memory stays occupied until the migrations end.
    */
   readonly #load: Float64Array;

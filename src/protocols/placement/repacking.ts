@@ -18,7 +18,7 @@ const STEPS = 2_000;
 
 /**
  * Returns legal migrations that take all VMs in `leaving` off their host, or null if none were
- * found. No moves may have been applied to `judge` yet.
+ * found. No moves may have been applied to `checker` yet.
  */
 export function searchRepacking(
   checker: PlacementChecker,

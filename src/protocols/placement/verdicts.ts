@@ -36,7 +36,7 @@ export function rankHosts(
 }
 
 /**
- * Like `verdicts`, for a VM that is not running: it is evaluated as if it came from a host outside
+ * Like `rankHosts`, for a VM that is not running: it is evaluated as if it came from a host outside
  * the cluster.
  */
 export function rankHostsForStart(vm: VmFacts, cluster: Cluster): readonly HostVerdict[] {

@@ -11,7 +11,7 @@ export function isMember({ host, directoryId }: Survivor, last: OwnershipMachine
   return directoryIdOf(last.bootOf(host)?.nonce ?? '') === directoryId;
 }
 
-/** `last` is the state at the end of the log of `own`. */
+/** `last` is the state at the end of the log of `localSurvivor`. */
 export function refusalToRecover(
   localSurvivor: Survivor,
   peers: readonly Survivor[],

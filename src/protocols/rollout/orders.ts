@@ -41,7 +41,7 @@ export interface OperatorOrder {
 }
 
 /**
- * Returns the state of a feature flag's roll-out after an operator's command. For both `known` and
+ * Returns the state of a feature flag's roll-out after an operator's command. For both `currentRollout` and
  * the result, null means that the flag has no roll-out.
  */
 export function applyOrder(

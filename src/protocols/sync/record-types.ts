@@ -34,7 +34,7 @@ export type RecordInput =
   | { readonly type: 'peers'; readonly peers: readonly string[] }
   /**
    * Starts a gossip round. `body` is this host's current resource report. It is published at a
-   * regular interval, and sooner if `isNews` says that it has changed significantly.
+   * regular interval, and sooner if `isSignificantChange` says that it has changed significantly.
    */
   | { readonly type: 'round'; readonly body: Uint8Array; readonly isSignificantChange: boolean }
   | { readonly type: 'heard'; readonly from: string; readonly message: RecordMessage };

@@ -82,7 +82,7 @@ class FilePbftLog implements PbftLog {
   #file: number;
   #endsAt: number;
   /**
-   * Writes that arrived while the disk was busy; they will share one sync. `#replaces` is true if
+   * Writes that arrived while the disk was busy; they will share one sync. `#replacesLog` is true if
    * they replace the whole log instead of being appended.
    */
   #pendingWrites: PendingWrite[] = [];

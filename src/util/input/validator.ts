@@ -16,7 +16,7 @@ export interface Validator<T> {
 const FORMATTED_LENGTH_MAX = 60;
 
 /**
- * Parses `value` with `form`. If it is invalid, throws a `DwcpError` that names `what`, the value
+ * Parses `value` with `validator`. If it is invalid, throws a `DwcpError` that names `what`, the value
  * and what is allowed.
  */
 export function validateInput<T>(

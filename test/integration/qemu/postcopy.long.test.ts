@@ -20,7 +20,7 @@ interface Hosts {
   readonly a: DemoClient;
   readonly b: DemoClient;
   readonly watch: TickWatch;
-  /** The failure comes once, when `witness` reaches the step. The default witness is the source. */
+  /** The failure comes once, when `failPointHost` reaches the step. The default witness is the source. */
   fail(
     point: Pick<FailPoint, 'step' | 'action' | 'delayMs' | 'pid'>,
     failPointHost?: string,

@@ -44,7 +44,7 @@ async function launch(plan: DomainPlan, source: string): Promise<void> {
   await lab.countsOn('a', plan.name, DISK_BLOCKS);
 }
 
-/** The longest time without a disk write, while `move` takes the domain to the host `to`. */
+/** The longest time without a disk write, while `migrate` takes the domain to the host `to`. */
 async function stallMs(name: string, to: string, migrate: () => Promise<unknown>): Promise<number> {
   let [seen, sinceMs, longestMs] = [0, Date.now(), 0];
   const timer = setInterval(() => {

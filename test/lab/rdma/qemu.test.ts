@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { checkout } from '../../../src/lab/checkout.ts';
+import { checkout } from '../../../src/system/checkout.ts';
 import { demoQemu, runScript } from '../../../src/lab/linux-guest.ts';
 import { saveNodeKeys } from '../../kvm/node-keys.ts';
 import { withMemlock } from '../../rdma/device.ts';

@@ -23,7 +23,7 @@ const signals = new WeakMap<Lease, AbortSignal>();
 
 /**
  * After a pause of the process, the holder's code may run before any timer. So whoever asks the
- * signal whether it is aborted first makes `look` read the clock.
+ * signal whether it is aborted first makes `checkLease` read the clock.
  */
 export function termOf(lease: Lease, signal: AbortSignal, checkLease: () => void): Term {
   const fresh = (key: keyof AbortSignal): PropertyDescriptor => ({

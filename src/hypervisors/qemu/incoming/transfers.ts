@@ -43,7 +43,7 @@ export class IncomingTransfers {
   readonly #connection: ExpectedConnection | null;
   #hasSavedDigests = false;
   /**
-   * The page digests saved by `keepDigests` for verification after the VM resumes. Freed once the
+   * The page digests saved by `saveDigests` for verification after the VM resumes. Freed once the
    * last page's digest has been read.
    */
   #savedDigests: DigestTable | null = null;

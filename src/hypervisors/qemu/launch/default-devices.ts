@@ -12,7 +12,7 @@ const CDROM_REPLACING_DRIVERS = /^(?:ide|scsi)-(?:cd|hd)$/;
 /** Sets a property to its default, and so does nothing else. */
 const NO_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
 
-/** Adds what gives `options` the default devices of `typed`, with which the VM was started. */
+/** Adds what gives `options` the default devices of `configuredDrives`, with which the VM was started. */
 export function withDefaultDevices(
   options: readonly CommandOption[],
   configuredDrives: readonly CommandOption[],

@@ -21,7 +21,7 @@ import { withWriteCache } from './write-cache.ts';
 
 type Launch = Readonly<Record<string, unknown>>;
 
-/** `options` has the VM's devices and drives as they are now, and `typed` as they were at first. */
+/** `options` has the VM's devices and drives as they are now, and `configured` as they were at first. */
 export async function withRunTimeOptions(
   options: readonly CommandOption[],
   configured: readonly CommandOption[],

@@ -3,7 +3,7 @@ import { type CommandOption, Settings } from '../../vmm/command-line.ts';
 import type { Block } from './blocks.ts';
 import { isMentioned } from './running-vm.ts';
 
-/** The drives of the `typed` options have their mode already, and QEMU migrates a guest's change. */
+/** The drives of the `configured` options have their mode already, and QEMU migrates a guest's change. */
 export function withWriteCache(
   options: readonly CommandOption[],
   configured: readonly CommandOption[],

@@ -12,8 +12,8 @@ import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server
 import { withImages } from '../disks/placed-images.ts';
 
 /**
- * Creates an empty sparse image in `folder` for each copied disk, and returns the VM's launch
- * description rewritten to use them. The caller removes `folder`. The images that a real migration
+ * Creates an empty sparse image in `directory` for each copied disk, and returns the VM's launch
+ * description rewritten to use them. The caller removes `directory`. The images that a real migration
  * would write to are not touched.
  */
 export async function withTrialImages(

@@ -68,7 +68,7 @@ export function isOpen({ state }: PlannedMove): boolean {
 }
 
 /**
- * The cluster as it will be after the migrations in `ways`. A VM that is on neither the source nor
+ * The cluster as it will be after the migrations in `routes`. A VM that is on neither the source nor
  * the destination of its migration stays where it is.
  */
 function clusterAfter(

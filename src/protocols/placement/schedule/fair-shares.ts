@@ -1,5 +1,5 @@
 /**
- * Divides a bandwidth among consumers by weighted max-min fairness (water filling). A `Claim` is
+ * Divides a bandwidth among consumers by weighted max-min fairness (water filling). A `ShareRequest` is
  * one consumer, with a minimum and a maximum share.
  */
 

@@ -19,7 +19,7 @@ interface Slot {
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * Estimates the start and end of each migration in `ways`. Other migrations already in progress
+ * Estimates the start and end of each migration in `routes`. Other migrations already in progress
  * compete for bandwidth, and are assumed to have just started.
  */
 export function timetable(

@@ -131,7 +131,7 @@ export class DirectSource {
   #concurrentCheck: Outcome<unknown> | null = succeeded(undefined);
   /**
    * The current phase is done, and the next one waits only for the concurrent check in
-   * `#sideCheck`.
+   * `#concurrentCheck`.
    */
   #awaitsConcurrentCheck = false;
   #finalStatus = '';

@@ -13,7 +13,7 @@ import {
 
 /**
  * Returns QEMU's migration settings as they were before dwcp changed them, from the current
- * settings (`found`) and those that an earlier migration saved.
+ * settings (`currentSettings`) and those that an earlier migration saved.
  */
 export function originalSettings(
   currentSettings: MigrationSettings,

@@ -28,7 +28,7 @@ function discardSupersededSnapshot(
   state: ReplicaState,
   snapshotInfo: Pick<Snapshot, 'index' | 'sizeBytes' | 'digest'>,
 ): void {
-  // Do not discard `taken` if it is identical to a snapshot in use, because the two share a file.
+  // Do not discard `snapshotInfo` if it is identical to a snapshot in use, because the two share a file.
   for (const used of [state.snapshot, state.partial?.snapshot]) {
     if (used?.index === snapshotInfo.index && used.digest === snapshotInfo.digest) return;
   }

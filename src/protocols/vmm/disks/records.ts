@@ -3,10 +3,10 @@
  * record is made durable before its image is written or left behind, so an agent may die between
  * any two steps.
  *
- * - `claim` reserves an image for an incoming disk by marking it `arriving`. After a failure,
- *   `unclaim` or `keepForRetry` follows.
- * - `settle` marks an image as `here` when the VM runs with it, also after an aborted migration.
- * - `depart` marks it as `left` when the VM migrates away.
+ * - `reserveImage` reserves an image for an incoming disk by marking it `arriving`. After a failure,
+ *   `releaseImage` or `keepForRetry` follows.
+ * - `markImagesCurrent` marks an image as `here` when the VM runs with it, also after an aborted migration.
+ * - `markImagesOutdated` marks it as `left` when the VM migrates away.
  */
 import type {
   ImageFacts,

@@ -20,7 +20,7 @@ function crashing(agent: Agent, seed: number, crashes: number, everyUs = CRASH_E
   return simulateCluster({ hosts: 1, seed, plan, timing, agent, settled: () => true });
 }
 
-/** All that `look` finds after a crash that follows `write`, over many crashes. */
+/** All that `inspect` finds after a crash that follows `write`, over many crashes. */
 async function outcomes(
   write: (files: Files, directory: string) => Promise<unknown>,
   inspect: (files: Files, directory: string) => Promise<unknown>,

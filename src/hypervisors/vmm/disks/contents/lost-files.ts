@@ -62,7 +62,7 @@ export function findLostFiles(
 }
 
 /**
- * Throws for a lost file that the migration cannot do without. `known` lists those that were lost
+ * Throws for a lost file that the migration cannot do without. `knownPaths` lists those that were lost
  * when the VM was described, and are therefore copied or compared.
  */
 export function refuseLostFiles(
