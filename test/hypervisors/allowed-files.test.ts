@@ -86,5 +86,5 @@ test('the allow-list also covers the TPM state, pid file and working directory o
   assert.doesNotThrow(arrive({ tpm: { ...tpm, statePath: `${vms}/tpm` }, pidFile: `${vms}/pid` }));
   assert.throws(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
   assert.throws(arrive({ pidFile: secret }), REFUSED);
-  assert.throws(arrive({ directory: root, args: ['-kernel', 'secret'] }), REFUSED);
+  assert.throws(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
 });

@@ -38,7 +38,7 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
 
   const wrapGuest = (guest: Guest): Guest =>
     watch(guest, reach, {
-      unfreeze: () => ['guest.unfence'],
+      unfence: () => ['guest.unfence'],
       kill: () => ['guest.kill'],
       resumeIncoming: () => ['resumeIncoming', wrapIncoming],
       openOutgoing: () => [
