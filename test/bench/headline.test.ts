@@ -123,7 +123,7 @@ test('each benchmark case is judged against its first competitor, and reports it
   ]);
 });
 
-test('the floor measurement does not change a missed time target, and its ratio is computed per round', () => {
+test('a missed time target stays missed whatever the best-case baseline (floor) measures, and the ratio to it is computed per round', () => {
   const of = caseOf('unencrypted', WORKLOAD);
   const [{ ours, peers } = assert.fail()] = of.matches;
   const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
@@ -149,7 +149,7 @@ test('the floor measurement does not change a missed time target, and its ratio 
   assert.doesNotMatch(downtime, /floor/);
 });
 
-test('four benchmark cases have a floor measurement, each including the costs that its settings imply', () => {
+test('four benchmark cases have a best-case baseline (floor), each including the costs that its settings imply', () => {
   const costs = CASE_NAMES.flatMap((name) =>
     caseOf(name, { ...WORKLOAD, encryptions: ['on'] })
       .matches.flatMap(({ ours }) => floorsOf(ours, 'on'))

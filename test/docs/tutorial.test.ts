@@ -7,7 +7,7 @@ import { TUTORIAL_COMMANDS } from '../lab/libvirt/gate/tutorial-commands.ts';
 /** The lab runs these as it starts. */
 const SET_UP = ['init host-b host-c', 'join TOKEN', 'join TOKEN'];
 
-test('the libvirt part of the tutorial shows the commands that the gate runs on stock hosts', () => {
+test('the libvirt part of the tutorial shows the same commands that CI runs on stock hosts', () => {
   const text = readFileSync(new URL('../../../docs/tutorial.md', import.meta.url), 'utf8');
   const shown = [...text.matchAll(/^host-\w# dwcp (.+)$/gm)].map(([, command]) => command);
   assert.deepEqual(shown, [...SET_UP, ...Object.values(TUTORIAL_COMMANDS)]);

@@ -132,7 +132,7 @@ function windowsOver(roundTripsUs: readonly number[]): readonly number[] {
   });
 }
 
-test('the window grows only on a fast link, and closes after one slow round trip', () => {
+test('the flow-control window grows only on a fast link, and shrinks to its minimum after one slow round trip', () => {
   const [fast, slow] = [Array(6).fill(100), Array(3).fill(66_000)];
   assert.deepEqual(windowsOver(slow), Array(3).fill(WINDOW_BYTES_MIN));
   const windows = windowsOver([...fast, ...slow]);
@@ -170,7 +170,7 @@ function codesOf(effects: readonly ChannelEffect[]): readonly string[] {
 
 const SEND = { type: 'send', subject: { actor: 'a', ask: 1 }, payload: Uint8Array.of(1) } as const;
 
-test('no bytes from a peer make the channel throw', () => {
+test('arbitrary bytes from a peer never make the channel throw', () => {
   const record = fc
     .record(
       { kind: fc.nat(3), actor: fc.string(), ask: fc.maxSafeNat(), code: fc.string() },

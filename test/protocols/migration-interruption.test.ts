@@ -137,7 +137,7 @@ describe('a destination that aborts the migration', () => {
 });
 
 describe('a link failure after the source reports the VM frozen', () => {
-  it('keeps the frozen copy for seconds at most, although the destination may have stopped comparing', () => {
+  it('makes the source wait at most 5 s for a memory comparison that the destination may have abandoned', () => {
     let unanswered = 0;
     const orders = fc.array(fc.nat(6), { minLength: 60, maxLength: 60 });
     const property = fc.property(fc.nat(12), orders, (cutAfter, order) => {

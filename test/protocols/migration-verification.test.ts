@@ -11,7 +11,7 @@ import { succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
-test('the source hashes nothing until it may report that the VM runs', () => {
+test('the source starts hashing memory only after it has durably recorded its frozen copy as outdated', () => {
   const waiting: boolean[] = [];
   const tamper: WorldOptions['tamper'] = (effect, { records }) => {
     const freezeRecord = records.source.get('fence/m1');

@@ -175,7 +175,7 @@ test('a stream stops waiting for a link once its peer turns out not to be a clus
   assert.deepEqual(codesAfter({ type: 'beat' }), ['ERR_DWCP_PEER_UNKNOWN']);
 });
 
-test("a peer's header that is too large, too deep or no JSON never reaches a handler", () => {
+test("a peer's header that is too large, too deeply nested or not JSON never reaches a handler", () => {
   const hostile = [
     '',
     '{',
@@ -189,7 +189,7 @@ test("a peer's header that is too large, too deep or no JSON never reaches a han
   }
 });
 
-test('a stream with a header finds no handler on a release without headers, and the writer reports why', () => {
+test('a stream with a header is refused by a release that does not support headers, and the writer reports why', () => {
   const host = new Host('a', 'b');
   host.step({ ...OPEN, header: '1' });
   const sent = dwcp.StreamMessage.decode(encodeStreamMessage(host.outbox[0] as StreamMessage));

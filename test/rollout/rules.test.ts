@@ -62,7 +62,7 @@ test("raising a flag's percentage only adds hosts, and each host's bucket is sta
   assert.equal(bucketOf(flag, 'host-a'), 843_408_572);
 });
 
-test("a flag's switch overrides its host lists, the lists a roll-out, and a roll-out the percentage", () => {
+test("a flag's enabled setting overrides its host lists, which override a roll-out, which overrides the percentage", () => {
   const value = (rule: FlagRule) =>
     evaluate(flag, 'a', rule, { ...started(), phase: 'aborted' }).value;
   assert.equal(value({ enabled: false, allow: ['a'] }), false);

@@ -65,14 +65,14 @@ function stages(script: string) {
   ]);
 }
 
-test('the gate runs npm test with the list of skips, and is green when all stages are', () => {
+test('the CI gate runs npm test with the list of allowed skips, and passes when all stages pass', () => {
   const { status, said: output } = gate('nothing');
   assert.equal(status, 0, output);
   assert.match(output, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
   assert.match(output, /0 of 9 stages failed/);
 });
 
-test('a failing stage makes the gate red, runs once, and keeps no later stage from running', () => {
+test('a failing stage fails the CI gate, is not retried, and does not prevent later stages from running', () => {
   const { status, said: output } = gate('*scripts/planted.mjs');
   assert.equal(status, 1);
   assert.equal(output.match(/^ran scripts\/planted/gm)?.length, 1);
@@ -81,19 +81,19 @@ test('a failing stage makes the gate red, runs once, and keeps no later stage fr
   assert.match(output, /1 of 9 stages failed/);
 });
 
-test('a stage that fails in the background makes the gate red', () => {
+test('a stage that fails in the background fails the CI gate', () => {
   const { status, said: output } = gate('scripts/release.mjs*');
   assert.equal(status, 1);
   assert.match(output, /earlier releases: FAILED with status 3/);
 });
 
-test('without a usable KVM the gate runs the firmware guest in the lab', () => {
+test('without usable KVM, the CI gate runs the firmware test in the KVM lab', () => {
   const { status, said: output } = gate('*usable.js');
   assert.equal(status, 0);
   assert.match(output, /^ran run lab:kvm -- .*test\/kvm\/firmware/m);
 });
 
-test('a missing command, a stage that hangs, no stage at all and an unknown mode are red', () => {
+test('CI fails on a missing command, a stage that hangs, an empty list of stages or an unknown mode', () => {
   const missing = stages('stage one /nowhere/program; stage two true');
   assert.equal(missing.status, 1);
   assert.match(missing.said, /one: FAILED, could not be run/);
@@ -104,7 +104,7 @@ test('a missing command, a stage that hangs, no stage at all and an unknown mode
   assert.equal(gate('nothing', 'ful').status, 2);
 });
 
-test('the full run has every command of the gate, or a larger form of it', () => {
+test('the full CI run includes every command of the CI gate, or a more thorough form of it', () => {
   const commandsOf = (output: string): readonly string[] =>
     output.match(/(?<=^ran ).*(?= with )/gm) ?? [];
   const full = gate('nothing', 'full');
@@ -123,7 +123,7 @@ test('the full run has every command of the gate, or a larger form of it', () =>
   assert.deepEqual(missing, []);
 });
 
-test('the seed campaign runs every scenario, and fails when one of them does', () => {
+test('the CI stage for simulation seeds runs every scenario, and fails when one of them fails', () => {
   const { status, said: output } = gate('*run?raft*', 'full', 'seeds');
   assert.equal(status, 1);
   const scenarios = readdirSync(join(checkout, 'sim/scenarios')).map((name) => parse(name).name);
@@ -152,7 +152,7 @@ function clone() {
   return { root, shell, commit, full };
 }
 
-test('a full run can be finished in parts, and is green only when every stage has passed', () => {
+test('a full CI run can be completed over several invocations, and passes only when every stage has passed', () => {
   const { full } = clone();
   const part = full(['b']);
   assert.deepEqual([part.status, part.ran], [0, 'b'], part.said);
@@ -168,7 +168,7 @@ test('a full run can be finished in parts, and is green only when every stage ha
   assert.deepEqual([unknown.status, unknown.ran], [2, '']);
 });
 
-test('a failure stays on the record when the stage passes later', () => {
+test("a stage's failure stays in the saved CI results even if the stage passes later", () => {
   const { shell, full } = clone();
   shell('touch build/broken');
   const first = full();
@@ -181,7 +181,7 @@ test('a failure stays on the record when the stage passes later', () => {
   assert.match(full(['--list']).said, /b: FAILED with status 1 .*\n.* b: passed/);
 });
 
-test('the record survives a commit of docs, and no other commit', () => {
+test('saved CI results stay valid after a commit that changes only docs, but not after any other commit', () => {
   const { commit, full } = clone();
   assert.equal(full().status, 0);
   commit('touch README.md bin/notes.md docs/picture.png');
@@ -190,7 +190,7 @@ test('the record survives a commit of docs, and no other commit', () => {
   assert.match(full(['--list']).said, /0 of 3 stages passed, 0 failed, 3 not run/);
 });
 
-test('a dirty tree neither reads nor writes the record', () => {
+test('with uncommitted changes, saved CI results are neither read nor written', () => {
   const { shell, full } = clone();
   full(['a']);
   shell('touch untracked');
@@ -204,7 +204,7 @@ test('a dirty tree neither reads nor writes the record', () => {
   assert.match(full(['--list']).said, /1 of 3 stages passed, 0 failed, 2 not run/);
 });
 
-test('the gate runs every stage, whatever a full run has recorded', () => {
+test('the CI gate runs every stage, regardless of the saved results of a full run', () => {
   const { root, commit, full } = clone();
   commit(`cp '${join(checkout, '.ci/full-stages')}' .ci`);
   assert.equal(full(['quick']).status, 0);
@@ -213,7 +213,7 @@ test('the gate runs every stage, whatever a full run has recorded', () => {
   assert.match(output, /0 of 9 stages failed/);
 });
 
-test('a skipped test is red unless the list names it, its cause and a reason', () => {
+test('a skipped test fails the run unless the list of allowed skips has its name, its skip message and a reason', () => {
   const root = checkoutWith({
     'test/a.test.ts': '',
     'dist/test/a.test.js': `const { describe, test } = require('node:test');
@@ -240,7 +240,7 @@ test('a skipped test is red unless the list names it, its cause and a reason', (
   assert.deepEqual(unlisted.said.match(/(?<=NOT RUN: ")[^"]+/g), tests);
 });
 
-test('every long test is in the gate, unless the list moves it to the full run', () => {
+test('every long test runs in the CI gate, unless full-only.json assigns it to the full run', () => {
   const listed = (...argv: readonly string[]): readonly string[] =>
     run(checkout, [process.execPath, 'scripts/test.mjs', '--list', ...argv])
       .said.trim()

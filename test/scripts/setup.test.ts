@@ -31,7 +31,7 @@ function setUp(present: readonly string[], ...args: string[]) {
   });
 }
 
-test('without a way to install, all that is missing stands in one line to run', () => {
+test('if setup cannot install packages, it prints one command that installs everything missing', () => {
   const result = setUp(['make'], '--tests');
   assert.equal(result.status, 1);
   assert.match(
@@ -41,13 +41,13 @@ test('without a way to install, all that is missing stands in one line to run', 
   assert.doesNotMatch(result.stderr, /\bmake\b/);
 });
 
-test('an apt-get that fails ends set-up with its command line', () => {
+test('if apt-get fails, setup exits with an error that shows the command line', () => {
   const result = setUp(['make', 'python3', 'sudo', 'apt-get']);
   assert.equal(result.status, 1);
   assert.match(result.stderr, /apt-get install -y --no-install-recommends g\+\+/);
 });
 
-test('a download that the network broke off is tried again; another failure is not', async () => {
+test('a download is retried after a network error, but not after other failures', async () => {
   const { download } = await import(new URL('download.mjs', pathToFileURL(SETUP)).href);
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-download-'));
   directories.push(directory);

@@ -17,7 +17,7 @@ const seeds = Array.from({ length: SEEDS }, (_, index) => index + 1);
 for (const scenario of depths) {
   const { name, models = [], faults: kinds = [] } = scenario;
 
-  test(`every seed of depth ${name} plans a fault of every fault model, one minute and 1,000 operations`, () => {
+  test(`every seed of scenario ${name} plans a fault of every fault model, at least one minute of faults and 1,000 operations`, () => {
     const drawn = new Set<Fault['kind']>();
     const hosts = new Set<number>();
     const clients = new Set<number>();
@@ -44,7 +44,7 @@ for (const scenario of depths) {
     assert.ok(operations.size >= SEEDS / 2);
   });
 
-  test(`default seeds of depth ${name} run a minute and 1,000 operations, hit every fault model, and recover`, () => {
+  test(`default seeds of scenario ${name} run a minute and 1,000 operations, hit every fault model, and recover`, () => {
     const hit = new Set<string>();
     for (const seed of [1, 2, 3]) {
       const { violation, simulatedMs, history, faults } = simulate(scenario, { seed });

@@ -19,7 +19,7 @@ function dwcp(...args: string[]) {
   return { ...result, documents: lines.map((line) => JSON.parse(line) as Record<string, never>) };
 }
 
-test('an easy museum bug is found, unpatched code passes that seed, and the replay fails and shrinks', () => {
+test('the simulator finds an easy bug from the known-bug collection (museum), unpatched code passes that seed, and the replay fails and shrinks', () => {
   const only = ['--only', 'read-before-applied', '--ranges', '2', '--max-seeds', '20'];
   const run = dwcp('museum', ...only, '--workers', '1', '--out', directory, '--json');
   assert.equal(run.status, 0, run.stderr);
@@ -83,7 +83,7 @@ test('a museum bug that no seed finds is reported as missed, and the command fai
   assert.match(unknown.stderr, /There are: .*append-deletes-suffix/);
 });
 
-test('--skip-test-only leaves out a mistake that only a test finds, and --shard divides the rest', () => {
+test('--skip-test-only omits planted bugs that only a test can find, and --shard divides the rest', () => {
   const ids = 'last-disks-removed,source-not-frozen,failed-fencing-counts';
   const options = ['--mistakes', '--skip-test-only', '--range', '1', '--max-seeds', '1', '--json'];
   const run = dwcp('museum', ...options, '--only', ids, '--shard', '2/2', '--workers', '1');

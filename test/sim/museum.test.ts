@@ -40,7 +40,7 @@ test('every planted mistake has a patch that applies and changes one line of shi
   }
 });
 
-test('a mistake that seeds need not find names the test that finds it', () => {
+test('each planted bug that simulation is not expected to find names the test that finds it', () => {
   for (const id of testOnlyMistakes) assert.match(readFileSync(patchOf(id), 'utf8'), /^test: /, id);
 });
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { checkout } from './source-file.ts';
 
-test('every planted fault still applies, also those that are run only by hand', () => {
+test('every planted-fault patch still applies, including those that are run only manually', () => {
   const directory = join(checkout, 'test/planted');
   const patches = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((name) =>
     name.endsWith('.patch'),

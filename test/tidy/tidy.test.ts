@@ -46,13 +46,13 @@ function assertAllowed(rule: Rule, path: string, samples: readonly string[]): vo
 }
 
 describe('layers', () => {
-  it('point only downwards', () => assertClean(layerProblems, layered));
+  it('import only from lower layers', () => assertClean(layerProblems, layered));
 
-  it('have no cycle between them, not even of types', () => {
+  it('have no import cycles between them, including type-only imports', () => {
     assert.deepEqual(cyclesIn(layerImports(layered)), []);
   });
 
-  it('would be found in a cycle that a type and a deferred import close', () => {
+  it('are reported as a cycle if a type-only import and a dynamic import form one', () => {
     const files = [
       sourceFile('src/cli/a.ts', "const b = await import('../../bench/b.ts');"),
       sourceFile('bench/c.ts', "import type { D } from '../src/cli/d.ts';"),
@@ -60,7 +60,7 @@ describe('layers', () => {
     assert.deepEqual(cyclesIn(layerImports(files)), ['import cycle: src/cli -> bench -> src/cli']);
   });
 
-  it('are drawn in the architecture as they import each other', () => {
+  it('match the diagram in ARCHITECTURE.md', () => {
     const page = readFileSync(join(checkout, 'docs/ARCHITECTURE.md'), 'utf8');
     const drawn = rowsInDiagram(/^## Layers\n[^`]*```\n([^`]*)```/m.exec(page)?.[1] ?? '');
     assert.deepEqual(drawn, rowsByImports(layered));
@@ -68,7 +68,7 @@ describe('layers', () => {
     assert.notDeepEqual(drawn, rowsByImports([...layered, undrawn]));
   });
 
-  it('would refuse an arrow that points up', () => {
+  it('may not import from a higher layer', () => {
     assertRefused(layerProblems, 'src/util/a.ts', ["import type { B } from '../ports/b.ts';"]);
     assertRefused(layerProblems, 'src/ports/a.ts', [
       "import { b } from '../util/b.ts';",
@@ -95,7 +95,7 @@ describe('layers', () => {
     assertRefused(layerProblems, 'src/attic/a.ts', ['export const a = 1;']);
   });
 
-  it('would refuse an engine in what both engines share', () => {
+  it('that Raft and PBFT share may not import either engine', () => {
     for (const directory of ['actors/consensus', 'protocols/consensus', 'protocols/ownership']) {
       assertRefused(layerProblems, `src/${directory}/a.ts`, [
         "import type { B } from '../../protocols/raft/types.ts';",
@@ -105,7 +105,7 @@ describe('layers', () => {
     }
   });
 
-  it('would allow an arrow that points down', () => {
+  it('may import from a lower layer', () => {
     assertAllowed(layerProblems, 'src/protocols/deep/a.ts', [
       "import { assert } from '../../util/assert.ts';\nimport type { P } from '../../ports/p.ts';",
       "import { dwcp } from '#wire';",
@@ -113,9 +113,9 @@ describe('layers', () => {
     assertAllowed(layerProblems, 'src/util/a.ts', ["// import { b } from '../actors/b.ts';"]);
   });
 
-  it('have no import cycle', () => assert.deepEqual(importCycles(typescript), []));
+  it('have no import cycles between files', () => assert.deepEqual(importCycles(typescript), []));
 
-  it('would refuse an import cycle, and ignore one of types', () => {
+  it('are checked by a rule that detects an import cycle between files, and ignores a type-only one', () => {
     const cycle = (keyword: string): SourceFile[] => [
       sourceFile('src/a.ts', "import { b } from './b.ts';"),
       sourceFile('src/b.ts', "export { c } from './c.ts';"),
@@ -125,17 +125,17 @@ describe('layers', () => {
     assert.deepEqual(importCycles(cycle('import type')), []);
   });
 
-  it('have no cycle in the QEMU driver or the shared layer, not even of types or between folders', () => {
+  it('have no cycles within the QEMU driver or the shared hypervisor layer, including type-only and directory cycles', () => {
     assert.deepEqual(cyclesBelow('src/hypervisors/qemu', typescript), []);
     assert.deepEqual(cyclesBelow('src/hypervisors/vmm', typescript), []);
   });
 
-  it('go one way between the folders of the actors, types included', () => {
+  it('have no cycles between the directories of src/actors, including type-only imports', () => {
     const topDirectory = (path: string) => path.split('/').slice(0, 3).join('/');
     assert.deepEqual(cyclesBelow('src/actors', typescript, [topDirectory]), []);
   });
 
-  it('would refuse an import of a driver by the other driver or by the shared layer', () => {
+  it('do not let one hypervisor driver import the other, or the shared hypervisor layer import a driver', () => {
     const problems = (from: string, to: string) =>
       layerProblems(
         sourceFile(`src/hypervisors/${from}/a.ts`, `import { b } from '../${to}/b.ts';`),
@@ -145,7 +145,7 @@ describe('layers', () => {
     assert.deepEqual(problems('libvirt', 'vmm'), []);
   });
 
-  it('would refuse a cycle of types, and one between folders', () => {
+  it('are checked by a stricter rule that detects type-only cycles and cycles between directories', () => {
     const a = sourceFile('src/q/a.ts', "import type { B } from './x/b.ts';");
     const b = (back: string) => sourceFile('src/q/x/b.ts', `import type { A } from '../${back}';`);
     assert.equal(cyclesBelow('src/q', [a, b('a.ts')]).length, 2);
@@ -157,7 +157,7 @@ describe('layers', () => {
 
 describe('the command line', () => {
   const light = /^(?:commander|cli-progress) /;
-  it('loads the work of a command when that command runs', () => {
+  it('imports no package at startup except commander and cli-progress', () => {
     const loaded = packagesAtStart(product, 'src/cli/main.ts');
     assert.ok(loaded.some((line) => light.test(line)));
     assert.deepEqual(
@@ -166,7 +166,7 @@ describe('the command line', () => {
     );
   });
 
-  it('would be told which file loads too much', () => {
+  it('is checked by a rule that names each package imported at startup and the file that imports it', () => {
     const files = [
       sourceFile('src/a.ts', "import './b.ts'; import type { D } from 'd'; import('e');"),
       sourceFile('src/b.ts', "import { c } from 'c';"),
@@ -176,9 +176,9 @@ describe('the command line', () => {
 });
 
 describe('protocol cores', () => {
-  it('are pure', () => assertClean(purityProblems, product));
+  it('use no I/O, clocks, randomness or async code', () => assertClean(purityProblems, product));
 
-  it('would be refused for every impurity', () => {
+  it('fail the purity check for each kind of impure code', () => {
     assertRefused(purityProblems, 'src/protocols/a.ts', [
       "import { readFileSync } from 'node:fs';",
       "import { Subject } from 'rxjs';",
@@ -195,7 +195,7 @@ describe('protocol cores', () => {
     ]);
   });
 
-  it('may speak of impurity in comments and strings', () => {
+  it('may mention impure APIs in comments and strings', () => {
     assertAllowed(purityProblems, 'src/protocols/a.ts', [
       '/** Unlike Date, nowUs is virtual. */',
       "const hint = 'no Buffer here'; // nor setTimeout",
@@ -222,7 +222,7 @@ describe('tests', () => {
 });
 
 describe('every file', () => {
-  it('leaves the addon to src/native/addon.ts', () => {
+  it('other than src/native/addon.ts must not load the native addon', () => {
     assertClean(nativeBoundaryProblems, product);
     const load = "const addon = require('../native/build/Release/dwcp.node');";
     assertRefused(nativeBoundaryProblems, 'src/actors/a.ts', [load]);
@@ -237,7 +237,7 @@ describe('every file', () => {
     assert.equal(warnings(401).length, 1);
   });
 
-  it('leaves nothing for later', () => {
+  it('is free of to-do and fix-me comments', () => {
     assertClean(leftoverProblems, everything);
     assertRefused(leftoverProblems, 'src/a.ts', [
       `// ${'TO'}${'DO'}: think`,
@@ -245,7 +245,7 @@ describe('every file', () => {
     ]);
   });
 
-  it('uses named exports, no enum, and runs every test', () => {
+  it('has no default export, no enum, and no .skip or .only test', () => {
     assertClean(syntaxProblems, typescript);
     assertRefused(syntaxProblems, 'src/a.ts', [
       'export default function a() {}',

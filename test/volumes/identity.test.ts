@@ -40,7 +40,7 @@ async function probe(name: string, purpose: ProbePurpose = 'log'): Promise<Volum
   return (await run(identify(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail();
 }
 
-test('a probe file identifies an image under any path, and does not match a copy of its directory', async () => {
+test('a marker (probe) file identifies an image under any path, and does not match a copy of its directory', async () => {
   const identity = await probe(write('pool/a.raw'));
   fs.symlinkSync('pool/a.raw', join(root, 'link'));
   fs.cpSync(join(root, 'pool'), join(root, 'copy'), { recursive: true });

@@ -105,7 +105,7 @@ test("a SAN volume is never copied onto itself, and following the error's hint m
   assertHolds('b', 'lun', DATA);
 });
 
-test('a blank volume is not overwritten from a blank source', async (t) => {
+test('overwriting is refused if both the source and the target volume are blank', async (t) => {
   if (!attach('new', 'ab', BLANK)) return t.skip(NO_LOOP);
   await start('new', local('new'));
   await refused('new', overwriting(local('new')), /as blank as/);

@@ -53,7 +53,7 @@ async function start(t: TestContext) {
 }
 
 test(
-  'in the first round, a page written before its slice of RAM is sent goes once; written afterwards, twice',
+  'in the first round, a page is sent once if written before its slice of RAM is sent, and twice if written afterwards',
   ROOT,
   async (t) => {
     const { holder, round, next, scan } = await start(t);

@@ -9,7 +9,7 @@ import { Verdict } from '../../soak/hosts/verdict.ts';
 import { VMS, type Vm } from '../../soak/hosts/vms.ts';
 import { until, untilEqual } from '../../util/until.ts';
 
-test("the soak's guest passes a shutdown and a kill, and exposes an old disk and a second copy", async () => {
+test("the soak test's checker accepts a guest shutdown and a kill, and detects an outdated disk and a second running copy", async () => {
   await withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'none' }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const vm: Vm = VMS.find(({ disk }) => disk?.on === 'local') ?? assert.fail();

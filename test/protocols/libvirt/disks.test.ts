@@ -46,7 +46,7 @@ describe("a domain's disks", () => {
     );
   });
 
-  it('are not copied with a checkpoint', () => {
+  it('are refused for copying if they have a libvirt checkpoint', () => {
     const node = (name: string) => ({
       name: 'node',
       chain: [],

@@ -98,7 +98,7 @@ test('the hook lets an unmanaged domain start, unless another host is adopting i
   assert.equal(steps(asked(scene), BEGIN, DONE)[1], 'ERR_DWCP_NOT_OWNER');
 });
 
-test('adopting a domain guards it on every host, and registers a running domain before storing its definition', () => {
+test('adopting a domain first has every host guard against starting it, and registers a running domain before storing its definition', () => {
   const scene = new Scene();
   for (const host of ['a', 'b']) scene.log.apply({ type: 'join', host });
   const known = { ...scene.known, isDefined: () => false };
@@ -150,7 +150,7 @@ test('releasing a domain is retried once if a concurrent update changes its defi
   assert.deepEqual(release.slice(2), ['catchUp', 'putDefinition', 'ERR_DWCP_USAGE']);
 });
 
-test("releasing a domain restores libvirt's autostart setting, unless the domain is unconfirmed", () => {
+test("releasing a domain restores libvirt's autostart setting, unless its restored definition still awaits confirmation", () => {
   const scene = sceneOf('a');
   scene.domains.set('d', { spec: SPEC, autostart: true });
   const last = () => steps(new ReleaseDomain('d', scene.known), BEGIN, DONE, DONE)[2];

@@ -197,7 +197,7 @@ test('damaged batches never break the state machine or its snapshots', () => {
   );
 });
 
-test('the queue keeps a batch until it is closed, and drops cancelled calls', () => {
+test('the call queue keeps an open batch unchanged until it is closed, and drops calls cancelled before they are batched', () => {
   const queue = new CallQueue<{ write: DocumentWrite | null }>();
   const large = () => ({ write: put('k', 'x'.repeat(60_000)) });
   const [first, withdrawn, read, second, third] = [

@@ -59,7 +59,7 @@ test('while a host of the first release is a member, only that host can be remov
   assert.equal(answers(machine, dismiss('c'), dismiss('d'), dismiss('c')), 'unknownVm ok ok');
 });
 
-test('of two writes to the same revision the first wins, and notes are tied to their revision', () => {
+test('of two writes to the same revision the first wins, and an annotation applies only to the revision that it names', () => {
   const machine = bootstrapped('raft');
   const note = { type: 'annotate', host: 'a', key: 'k', revision: 1, note: 'n' } as const;
   assert.equal(answers(machine, put('a', 0, 'x'), put('b', 0, 'y')), 'ok otherRevision');
@@ -77,7 +77,7 @@ test('under PBFT no single voter writes or removes a document', () => {
   assert.equal(answers(machine, put('d', 1, 'y'), put('d', 1, null)), 'notVouched notVouched');
 });
 
-test("document storage is bounded, and a voter's drafts evict only its own drafts", () => {
+test("document storage is bounded, and under PBFT one voter's flood of unapproved writes evicts no other voter's", () => {
   const flood = Array.from({ length: 150 }, (_, at) => put('d', 0, 'x'.repeat(60_000), `${at}`));
   const [raft, pbft] = [bootstrapped('raft'), bootstrapped('pbft')];
   assert.match(answers(raft, ...flood, put('a', 1, null, '0'), ...flood.slice(-1)), /full ok ok$/);

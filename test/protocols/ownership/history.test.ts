@@ -10,7 +10,7 @@ import { image, LoggedVm, VM } from './logged-vm.ts';
 
 const historyOf = ({ machine }: LoggedVm) => machine.histories.get(VM) ?? assert.fail('no history');
 
-test('before the format upgrade, reports and marked migrations are treated as unknown commands', () => {
+test('before the format upgrade, run reports and migrations flagged as copying disks are treated as unknown commands', () => {
   const log = new LoggedVm('raft', false);
   log.must({ type: 'register', vm: VM, host: 'a' });
   const before = log.machine.encode();

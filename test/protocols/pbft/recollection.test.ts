@@ -40,7 +40,7 @@ for (const [what, member, batches, restarted] of [
   });
 }
 
-test('a forged reminder of a forgotten vote does not stop any member from voting', () => {
+test('a forged message saying that a member signed a statement missing from its disk does not halt that member', () => {
   const { statement } = signedMessage(4, {
     type: 'viewChange',
     view: 9,

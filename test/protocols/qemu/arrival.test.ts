@@ -53,7 +53,7 @@ const resuming = () => arrival('direct', SHUT, COMPLETED, { type: 'resume' });
 const CLOSES = ['closeTransfers', 'closeRam'];
 const RUNS = ['announce-self', 'keepDigests', ...CLOSES, 'settle'];
 
-test('a load completes only after both QEMU signals and the revocation of RAM access, and "loaded" is withheld', () => {
+test("a load completes only after QEMU's SHUT message, its completed event and the revocation of RAM access, and SHUT is not forwarded", () => {
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
   for (const last of all) {
     const give = arrival('direct', { type: 'load' });

@@ -30,7 +30,7 @@ function asked(
   return `${sent(effects, 'voteReply')[0]?.granted}`;
 }
 
-test('a replica with a damaged log votes for a log that covers its possible loss, and otherwise only unanimously', () => {
+test('a replica with a damaged log votes for a candidate whose log covers the possibly lost entries, and for others only in a unanimous election', () => {
   const shorter = { lastIndex: 4, lastTerm: 1 };
   const longer = { lastIndex: 5, lastTerm: 1 };
   const newer = { lastIndex: 2, lastTerm: 2 };

@@ -148,7 +148,7 @@ test('a VM on a dead host can be stopped without that host, and then does not fa
   assert.equal(shown(takeover.step(DONE)), 'ERR_DWCP_GUEST_STATE');
 });
 
-test('with fencing a restart tries other hosts and backs off, while autostart keeps its host', () => {
+test('a failed restart backs off, and tries other hosts only if the VM can fail over', () => {
   const attempts = (canFailOver: boolean) => {
     const loop = new RestartLoop(Object.assign(ended('hostDown'), { canFailOver }).known, 0);
     const made: string[] = [];

@@ -14,7 +14,7 @@ function diverged(engine: 'raft' | 'pbft'): WatchedCluster {
 }
 
 for (const engine of ['raft', 'pbft'] as const) {
-  it(`under ${engine}, all hosts report a host whose state has diverged, and only that host stops deciding`, () => {
+  it(`under ${engine}, all hosts report a host whose state has diverged, and only that host refuses commands and ignores ownership changes`, () => {
     const cluster = diverged(engine);
     assert.equal(cluster.register('d', 'vm1'), 'done');
     cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');

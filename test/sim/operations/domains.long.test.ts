@@ -242,7 +242,7 @@ describe('a libvirt domain in the operations scenario', () => {
   });
 
   for (const isDeleted of [false, true]) {
-    it(`has x-ignore-shared off again when it is adopted anew with a ${isDeleted ? 'deleted' : 'damaged'} record`, () => {
+    it(`has x-ignore-shared turned off when it is adopted again with a ${isDeleted ? 'deleted' : 'damaged'} record`, () => {
       const story: Story = function* (scene) {
         const { op, vm, owner } = scene;
         // Without the agent's own record of the VM, only an adoption finds the domain.
@@ -283,7 +283,7 @@ describe('a libvirt domain in the operations scenario', () => {
     proves(story, /still defined/, [Domain.prototype, 'isFrozen', () => () => false]);
   });
 
-  it("stays on its source if it starts a nested guest, and then migrates by QEMU's migration stream", () => {
+  it("stays on its source if it starts a nested guest, and a second attempt migrates it by QEMU's stream", () => {
     const story: Story = function* ({ op, vm, owner, other }) {
       for (const expected of [owner, other]) {
         yield* op.run(owner, { type: 'migrate', vm: vm.name, options: { to: other.name } });

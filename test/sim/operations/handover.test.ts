@@ -43,7 +43,7 @@ function migrate(kind: AccessKind, more: readonly Feature[] = []): string {
   return violation === null ? result : `${violation.checker}: ${violation.message}`;
 }
 
-it('both drivers hand over a cached volume and a Ceph image', () => {
+it('the QEMU and libvirt drivers both migrate a VM with a cached volume and one with a Ceph image', () => {
   for (const features of [[], ['domains', 'sharedRam']] as const)
     for (const kind of ['cached', 'ceph'] as const) assert.equal(migrate(kind, features), 'moved');
 });

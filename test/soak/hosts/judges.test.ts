@@ -45,7 +45,7 @@ function directoryFor(t: TestContext): string {
   return directory;
 }
 
-test('a guest that migrates, returns and boots from its last write passes', () => {
+test('the soak checker accepts a guest that migrates, migrates back and reboots from its last disk write', () => {
   const failures = failuresOf(
     ['a', boot(0), ...ticks(1, 9)],
     ['b', ...ticks(12, 20)],
@@ -55,11 +55,11 @@ test('a guest that migrates, returns and boots from its last write passes', () =
   assert.deepEqual(failures, []);
 });
 
-test('two halves of lines that look like an old tick are not a second copy', () => {
+test('a single old tick, as spliced from two partial log lines, is not reported as a second running copy', () => {
   assert.deepEqual(failuresOf(['b', ...ticks(1, 50)], ['a', ...ticks(7, 7), ...ticks(52, 60)]), []);
 });
 
-test('a source that resumes after its destination ran is a second copy', () => {
+test('a source that resumes after its destination ran is reported as a second running copy', () => {
   const failures = failuresOf(
     ['a', ...ticks(1, 9)],
     ['b', ...ticks(10, 20)],
@@ -68,7 +68,7 @@ test('a source that resumes after its destination ran is a second copy', () => {
   assert.deepEqual(failures, ['no second copy']);
 });
 
-test('a failover beside a running guest is a second copy', () => {
+test('a failover while the original guest still runs is reported as a second running copy', () => {
   const failures = failuresOf(
     ['a', ...ticks(1, 9)],
     ['b', boot(9), ...ticks(10, 12)],
@@ -77,7 +77,7 @@ test('a failover beside a running guest is a second copy', () => {
   assert.deepEqual(failures, ['no second copy']);
 });
 
-test('a boot from a disk that lacks the last write is a lost write', () => {
+test('a boot from a disk that lacks the last write is reported as a lost write', () => {
   const failures = failuresOf(['a', ...ticks(1, 9)], ['b', boot(8), ...ticks(9, 20)]);
   assert.deepEqual(failures, ['no lost write']);
 });
@@ -87,7 +87,7 @@ test('a bad block or page that the guest reports fails the soak', () => {
   assert.deepEqual(failuresOf(['a', 'tick 00BAD page']), ['no corrupt memory']);
 });
 
-test('a VM that does not count, or counts on the host that it should leave, is left off', async () => {
+test('a VM whose counter does not advance, or that still runs on the host it should have left, fails the check "no VM left off"', async () => {
   const failuresWith = async (
     ticksPerPoll: number,
     notOn?: string,
@@ -162,21 +162,21 @@ function growthVerdict(
   return verdict;
 }
 
-test('growth in the second hour fails, but a warm-up or peaks do not', () => {
+test('resource usage that grows in the second hour fails the soak test, but warm-up growth and spikes do not', () => {
   assert.deepEqual(growthVerdict((minute) => minute).failed, ['no growth']);
   assert.deepEqual(growthVerdict((minute) => Math.max(minute, 60)).failed, ['no growth']);
   assert.deepEqual(growthVerdict((minute) => 10 * Math.min(minute, 60)).failed, []);
   assert.deepEqual(growthVerdict((minute) => (minute % 5) * minute).failed, []);
 });
 
-test('on a host that restarts, only the data directory is judged for growth', () => {
+test('on a host that restarts, only the data directory is checked for growth', () => {
   assert.deepEqual(growthVerdict((minute) => minute, { host: 'b' }).failed, []);
   assert.deepEqual(growthVerdict((minute) => minute, { host: 'b', isDurable: true }).failed, [
     'no growth',
   ]);
 });
 
-test('a run with few samples does not claim that nothing grew', () => {
+test('with too few samples, resource growth is reported as not judged instead of passed', () => {
   assert.match(
     growthVerdict(() => 1, { minutes: 10 })
       .lines()
@@ -198,7 +198,7 @@ test('a file that is left in the data directory or a run directory is counted', 
   assert.deepEqual(files(), [2, 2]);
 });
 
-test('a seed repeats its steps, which include every action and never restart the spared agent', () => {
+test('a seed always gives the same steps, which include every action and never restart the one exempt agent', () => {
   const first = (seed: number): Step[] => {
     const steps = stepsOf(seed);
     return Array.from({ length: 200 }, () => steps.next().value);

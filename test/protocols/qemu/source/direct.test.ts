@@ -54,7 +54,7 @@ test('a VM that the operator had paused is marked to stay paused at the destinat
   assert.deepEqual([staysPaused('running'), staysPaused('paused')], [false, true]);
 });
 
-test('a VM that changed, runs, or has run again is not frozen for switchover', () => {
+test('a VM is not frozen for switchover if it was modified, is running, or was resumed after its pause', () => {
   for (const bench of [
     freezingSource().status('finish-migrate').answer('checkUnchanged', CHANGED),
     freezingSource().answer('checkUnchanged').status('running'),
